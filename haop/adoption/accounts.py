@@ -5,8 +5,9 @@ The endpoint can then log in as soon as a node runs. Verifiers are in variables,
 
 from collections.abc import Mapping, Sequence
 
-from haop.adoption.record import Account, OldServer
+from haop.adoption.facts import OldServer
 from haop.agent import maintenance
+from haop.application.adoption_record import Account
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
 from haop.postgres import roles as scram

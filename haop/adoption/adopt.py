@@ -15,22 +15,21 @@ from pathlib import Path
 
 from haop.adoption import (
     accounts,
-    application,
     dump,
     findings,
-    override,
-    override_refresh,
+    override_setup,
     placeholder_volume,
     plan,
     problems,
     proof,
-    record,
     undo,
 )
 from haop.adoption.container import OldContainerClient, connect_client
+from haop.adoption.facts import Adoption
 from haop.adoption.outage import AdoptionOutage
-from haop.adoption.record import Adoption, Record
-from haop.cluster import Cluster
+from haop.application import adoption_record, compose_project, override_file, override_refresh
+from haop.application.adoption_record import AdoptionRecord
+from haop.cluster import Cluster, row_counters
 from haop.docker.containers import Containers
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
@@ -50,14 +49,13 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
-from haop.upgrade import databases
 
 _ENDPOINT = PrimaryEndpoint.name
 _OUTAGES = {"no-primary", "application-refused", "endpoint-refused", "service-replaced"}
 
 
 def execute(
-    folder: Path, adoption: Adoption | Record, progress: Progress, passwords: Sequence[str] = ()
+    folder: Path, adoption: Adoption | AdoptionRecord, progress: Progress, passwords: Sequence[str] = ()
 ) -> status.Assessment:
     """Adopt the database and start the cluster; steps that an interrupted call has completed are skipped.
 
@@ -97,7 +95,9 @@ class _Undone(HaopError):
     """The single container runs again."""
 
 
-def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Sequence[str]) -> status.Assessment:
+def _execute(
+    cluster: Cluster, state: AdoptionRecord, progress: Progress, passwords: Sequence[str]
+) -> status.Assessment:
     project, folder = cluster.project, cluster.project.root
     with (
         locks.held(project, "adopt"),
@@ -126,7 +126,7 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
                 if is_resumed:
                     _verify_resumed(cluster, state, progress)
                 elif state.dump and not state.done:
-                    state = replace(state, dump=replace(state.dump, counters=databases.counters(cluster)))
+                    state = replace(state, dump=replace(state.dump, counters=row_counters.identity(cluster)))
         except proof.Failed as error:
             raise _undone(cluster, progress, error) from error
         state = state.save(folder, done=True)
@@ -137,7 +137,7 @@ def _execute(cluster: Cluster, state: Record, progress: Progress, passwords: Seq
     return assessment
 
 
-def _remember_image(cluster: Cluster, state: Record) -> None:
+def _remember_image(cluster: Cluster, state: AdoptionRecord) -> None:
     """So that `haop status` need not ask Compose."""
     if state.override:
         findings.declared_image(cluster.project, state.override)
@@ -145,14 +145,14 @@ def _remember_image(cluster: Cluster, state: Record) -> None:
 
 def _take_over(
     cluster: Cluster,
-    state: Record,
+    state: AdoptionRecord,
     docker: OldContainerClient,
     progress: Progress,
     passwords: Sequence[str],
     *,
     client: proof.ClientContainer,
     before_switch: Callable[[], None],
-) -> Record:
+) -> AdoptionRecord:
     """All steps until the application works with db1.
 
     Raises:
@@ -173,11 +173,11 @@ def _take_over(
         override_refresh.provide_volume(cluster, progress)
         if not state.done:
             with progress.step(f"write {Path(lines.file).name}"):
-                override.write(lines, state.taken.volume)
+                override_setup.install(lines, state.taken.volume)
     if not is_first:  # `haop up` decides which node is the primary by now
         if lines:
             with progress.step(f"start {lines.service}"):
-                application.start(lines.project, lines.service)
+                compose_project.start(lines.project, lines.service)
                 cluster.runtime.containers(_ENDPOINT).exists(_ENDPOINT)  # finds the new container
                 with suppress(HaopError):  # `haop up` reports an endpoint that does not run
                     proof.admit_clients(cluster)
@@ -190,7 +190,7 @@ def _take_over(
         return _switch(cluster, state, asking, before, progress)
 
 
-def _with_present_container(state: Record, docker: OldContainerClient) -> Record:
+def _with_present_container(state: AdoptionRecord, docker: OldContainerClient) -> AdoptionRecord:
     """After a failed attempt the old container has served again, and Compose may have replaced it since."""
     old = docker.find(state.container)
     has_data = not old.managed_by_haop and any(mount.source == state.taken.volume for mount in old.mounts)
@@ -206,21 +206,21 @@ def outages(assessment: status.Assessment) -> list[Finding]:
     ]
 
 
-def _write(folder: Path, adoption: Adoption) -> Record:
+def _write(folder: Path, adoption: Adoption) -> AdoptionRecord:
     identity.release(folder)
-    if record.path(
+    if adoption_record.path(
         folder
     ).exists():  # a call was interrupted before it wrote haop.toml: its passwords are not in use yet
         for name in (".env", ".env.example"):
             (folder / name).unlink(missing_ok=True)
-    state = Record.of(adoption).save(folder)  # before haop.toml, which makes the folder a project
+    state = adoption.first_record().save(folder)  # before haop.toml, which makes the folder a project
     write_project(folder, plan.files(adoption), adoption.protection)
     return state
 
 
 def _prepare(
     cluster: Cluster,
-    state: Record,
+    state: AdoptionRecord,
     docker: OldContainerClient,
     progress: Progress,
     passwords: Sequence[str],
@@ -243,7 +243,7 @@ def _prepare(
         docker.checkpoint(old)
 
 
-def _rehearse(cluster: Cluster, state: Record, client: proof.ClientContainer, progress: Progress) -> None:
+def _rehearse(cluster: Cluster, state: AdoptionRecord, client: proof.ClientContainer, progress: Progress) -> None:
     """Create the images and containers, and try them. `_ending_rehearsal` must follow."""
     try:
         proof.remove_rehearsal(cluster, state)  # one that was interrupted
@@ -273,14 +273,14 @@ def _blaming_settings(cluster: Cluster) -> Iterator[None]:
 
 
 @contextmanager
-def _ending_rehearsal(cluster: Cluster, state: Record) -> Iterator[None]:
+def _ending_rehearsal(cluster: Cluster, state: AdoptionRecord) -> Iterator[None]:
     """Remove the rehearsal's containers while the block runs; then create the real ones."""
     with alongside(lambda: proof.remove_rehearsal(cluster, state), cluster.runtime.prepare_create):
         yield
     apply(cluster, NO_PROGRESS)
 
 
-def _abandon(cluster: Cluster, state: Record) -> None:
+def _abandon(cluster: Cluster, state: AdoptionRecord) -> None:
     """Remove all that haop has created."""
     folder = cluster.project.root
     with connect_client() as docker, tolerated("containers or volumes of the rehearsal may be left"):
@@ -298,8 +298,8 @@ def _abandon(cluster: Cluster, state: Record) -> None:
 
 
 def _restore(
-    cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
-) -> Record:
+    cluster: Cluster, state: AdoptionRecord, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
+) -> AdoptionRecord:
     """Stop the old container, and fill the volume of db1 from a dump. After Ctrl-C the old one runs again."""
     assert state.dump
     spec, root, old = cluster.project.spec, cluster.project.root, docker.find(state.container)
@@ -307,7 +307,7 @@ def _restore(
     planned = state.dump
     state = replace(state, id=old.id).save(root)  # Compose may have recreated it since an interruption
     if state.override:
-        override.remove(state.override)
+        override_file.remove(state.override)
     docker.start(old.id, state.restart)  # if haop was killed
     old, server = docker.await_server(old.id)
     known = plan.known_passwords(old, server, passwords)
@@ -320,8 +320,8 @@ def _restore(
             client.close()
     if state.override:  # only to see that Compose accepts it; until the cluster has the data, the old service must work
         with defer_signals():
-            override.write(state.override, state.taken.volume)
-            override.remove(state.override)
+            override_setup.install(state.override, state.taken.volume)
+            override_file.remove(state.override)
     old = docker.with_exact_image(old)
     transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=state.taken)
     try:
@@ -337,13 +337,13 @@ def _restore(
     return replace(state, dump=restored).save(root, prepared=True, moved=True)
 
 
-def _require_unchanged(cluster: Cluster, state: Record, checksum: str, hint: str | None) -> None:
+def _require_unchanged(cluster: Cluster, state: AdoptionRecord, checksum: str, hint: str | None) -> None:
     spec = cluster.project.spec
     if dump.checksum(Containers(spec.name, cluster.secrets.cluster_id), spec, state.taken) != checksum:
         raise HaopError(f"{state.container} was started again after its stop, and may have newer data", hint=hint)
 
 
-def _settings(cluster: Cluster, state: Record, docker: OldContainerClient) -> dict[str, str | None]:
+def _settings(cluster: Cluster, state: AdoptionRecord, docker: OldContainerClient) -> dict[str, str | None]:
     """The settings of a new session of the application on the old server, as far as its restart would keep them."""
     if not (old := docker.find(state.id)).running:  # an earlier call has stopped it
         return {}
@@ -357,7 +357,7 @@ def _settings(cluster: Cluster, state: Record, docker: OldContainerClient) -> di
     return {name: value for name, value in found.items() if name not in pending}
 
 
-def _move(cluster: Cluster, state: Record, docker: OldContainerClient, progress: Progress) -> Record:
+def _move(cluster: Cluster, state: AdoptionRecord, docker: OldContainerClient, progress: Progress) -> AdoptionRecord:
     if state.moved:
         return state
     spec, taken = cluster.project.spec, state.taken
@@ -370,8 +370,8 @@ def _move(cluster: Cluster, state: Record, docker: OldContainerClient, progress:
 
 
 def _switch(
-    cluster: Cluster, state: Record, client: proof.Client, before: Mapping[str, str | None], progress: Progress
-) -> Record:
+    cluster: Cluster, state: AdoptionRecord, client: proof.Client, before: Mapping[str, str | None], progress: Progress
+) -> AdoptionRecord:
     """Start the first node and the endpoint, and connect as the application; its own clients wait meanwhile."""
     lines, runtime, services = state.override, cluster.runtime, cluster.services()
     held_until = 0.0  # without the override the application reaches db1 at its published port
@@ -379,9 +379,9 @@ def _switch(
         with progress.step(f"start db1{f' and {lines.service}' if lines else ''}"), ThreadPoolExecutor(1) as pool:
             node = pool.submit(runtime.start, services["db1"])
             if lines:
-                application.create(lines.project, lines.service)
+                compose_project.create(lines.project, lines.service)
                 held_until = proof.hold_clients(client)
-                application.start(lines.project, lines.service)
+                compose_project.start(lines.project, lines.service)
             else:
                 runtime.start(services[_ENDPOINT])
             node.result()
@@ -404,7 +404,7 @@ def _switch(
     return state
 
 
-def _verify_resumed(cluster: Cluster, state: Record, progress: Progress) -> None:
+def _verify_resumed(cluster: Cluster, state: AdoptionRecord, progress: Progress) -> None:
     """Clients may have written since the interruption, so a failure undoes nothing."""
     try:
         with (
@@ -417,7 +417,7 @@ def _verify_resumed(cluster: Cluster, state: Record, progress: Progress) -> None
 
 
 def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError:
-    state = Record.read(cluster.project.root)
+    state = AdoptionRecord.read(cluster.project.root)
     assert state
     try:
         with defer_signals():
@@ -434,7 +434,7 @@ def _undone(cluster: Cluster, progress: Progress, error: HaopError) -> HaopError
 
 
 @contextmanager
-def _resumable(folder: Path, state: Record) -> Iterator[None]:
+def _resumable(folder: Path, state: AdoptionRecord) -> Iterator[None]:
     """Turn refusals into errors, because something was changed, and add a hint on how to resume."""
     try:
         yield

@@ -9,9 +9,10 @@ from pathlib import Path
 
 from haop.adoption import placeholder_volume
 from haop.adoption.container import connect_client
-from haop.adoption.record import OldContainer, Record
-from haop.adoption.service import start as start_service
-from haop.cluster import Cluster
+from haop.adoption.facts import OldContainer
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.database_service import start as start_service
+from haop.cluster import Cluster, sessions
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.operations import status, up
@@ -20,7 +21,6 @@ from haop.postgres.connection import BoundedConnection, query
 from haop.project import replacement
 from haop.project.audit import audited
 from haop.system.progress import Progress
-from haop.upgrade import databases
 
 _KEPT = ("postgres", "template1")
 _OTHER_ROLES = """SELECT format(%s, rolname) FROM pg_roles
@@ -36,20 +36,20 @@ POSTGRES_PASSWORD_FILE=$PGDATA/password bash -c "$HAOP_SCRIPT" init_scripts.sh "
 """
 
 
-def plan(cluster: Cluster) -> tuple[Record, str]:
+def plan(cluster: Cluster) -> tuple[AdoptionRecord, str]:
     """The adoption, and the name of its service. Changes nothing.
 
     Raises:
         Refused: the service was not adopted in place.
     """
-    state = Record.read(cluster.project.root)
+    state = AdoptionRecord.read(cluster.project.root)
     if not (state and state.override):
         hint = "drop and create the database in: haop psql --superuser"
         raise Refused("--afresh is for a Compose service that haop adopt has taken over", hint=hint)
     return state, state.override.service
 
 
-def _running_service(cluster: Cluster, state: Record, progress: Progress) -> OldContainer:
+def _running_service(cluster: Cluster, state: AdoptionRecord, progress: Progress) -> OldContainer:
     """The service's container, with the variables for the new database. The owner may have stopped the stack."""
     assert state.override
     start_service(cluster, progress)
@@ -62,7 +62,7 @@ def _running_service(cluster: Cluster, state: Record, progress: Progress) -> Old
     return container
 
 
-def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Assessment:
+def execute(cluster: Cluster, state: AdoptionRecord, progress: Progress) -> status.Assessment:
     """Drop the application's databases and roles, then do what the image does at its first start.
 
     Raises:
@@ -73,17 +73,17 @@ def execute(cluster: Cluster, state: Record, progress: Progress) -> status.Asses
     own = ["postgres", service.login, secrets.replication_user, secrets.rewind_user, secrets.monitor_user]
     with audited(cluster.project, "adopt --afresh"):
         with _incomplete_on_error(), progress.step("drop the databases and roles"):
-            with databases.primary(cluster) as link:
+            with sessions.on_primary(cluster) as link:
                 _run_each(link, query("adoption/empty_server"))
             for name in _KEPT:
-                with databases.primary(cluster, name) as link:
+                with sessions.on_primary(cluster, name) as link:
                     _run_each(link, query("adoption/empty_database"))
                     for statement in ("REASSIGN OWNED BY %I TO postgres", "DROP OWNED BY %I"):
                         _run_each(link, _OTHER_ROLES, statement, own)
-            with databases.primary(cluster) as link:
+            with sessions.on_primary(cluster) as link:
                 _run_each(link, _OTHER_ROLES, "DROP ROLE %I", own)
         with _incomplete_on_error(), progress.step(f"create the database {service.database}, run the init scripts"):
-            with databases.primary(cluster) as link:
+            with sessions.on_primary(cluster) as link:
                 if service.password:  # either may be new
                     roles.ensure_superuser(link, service.login, service.password)
                 if service.database not in _KEPT:

@@ -11,8 +11,11 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.adoption.record import NOTE, AdoptedVolume, ComposeProject, Mount, OldContainer, OldServer, Override, Record
+from haop.adoption.facts import NOTE, OldContainer, OldServer
 from haop.adoption.service_keys import READ_VARIABLES
+from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from haop.docker import listing, registry, selinux, temporary
 from haop.docker.containers import GUEST, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
@@ -352,7 +355,7 @@ class OldContainerClient:
         if names := _names(servers(self._client, taken.volume)):
             raise HaopError(f"container {', '.join(names)} runs PostgreSQL on {taken.volume}")
 
-    def move_back(self, image: str, state: Record, slots: Sequence[str], settings: str = "") -> None:
+    def move_back(self, image: str, state: AdoptionRecord, slots: Sequence[str], settings: str = "") -> None:
         """Restore the former path and settings of a stopped primary's data directory, and drop these slots.
 
         One that an upgrade or a dump has made has no former settings, and gets `settings`.

@@ -7,8 +7,9 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.adoption import service_keys
-from haop.adoption.record import AdoptedVolume, Mount, OldContainer, OldServer, Remark
+from haop.adoption.facts import OldContainer, OldServer, Remark
 from haop.adoption.service_keys import Fate
+from haop.application.adoption_record import AdoptedVolume, Mount
 from haop.model.config.sections import SERVER_ENV, SURROUNDINGS, ComposeSpec
 
 # Mounts that are read only when a database is initialised, whose settings are carried over, or that serve the clients.

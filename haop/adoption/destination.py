@@ -4,8 +4,9 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from haop.adoption import application, override
-from haop.adoption.record import AdoptedVolume, Mount, Override, Record
+from haop.application import compose_project, without_override
+from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
+from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.docker import temporary
 from haop.docker.containers import Containers
@@ -21,7 +22,7 @@ from haop.system.progress import Progress
 _REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that is missing
 
 
-def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> AdoptedVolume | None:
+def find(cluster: Cluster, state: AdoptionRecord, adopted: str, progress: Progress) -> AdoptedVolume | None:
     """Where a service that no longer has the `adopted` version gets the cluster's data; None if it has that version.
 
     It pulls or builds the service's image, if need be.
@@ -33,16 +34,16 @@ def find(cluster: Cluster, state: Record, adopted: str, progress: Progress) -> A
     spec, lines, containers = cluster.project.spec, state.override, cluster.runtime.containers("db1")
     present = str(spec.postgres)
     try:
-        service = override.service_without_lines(lines, cluster.project.state)
+        service = without_override.service(lines, cluster.project.state)
         image = service.get("image") or f"{lines.project.name}-{lines.service}"
         if "build" not in service:
             pull_missing(containers, image, progress.step, service.get("platform"))
         elif _variables(containers, image).get("PG_MAJOR") != present:
             with (
                 progress.step(f"build {lines.service}"),
-                override.project_without_lines(lines, cluster.project.state) as own,
+                without_override.project(lines, cluster.project.state) as own,
             ):
-                application.build(own, lines.service)
+                compose_project.build(own, lines.service)
     except CommandFailed as error:
         hint = _then_undo("remove the cause")
         raise Refused(f"{lines.service} would not start without haop's lines: {error.message}", hint=hint) from error
@@ -93,7 +94,7 @@ def place_of(containers: Containers, image: str, service: Mapping[str, Any], maj
 
 def _require_mount(lines: Override, service: Mapping[str, Any], taken: AdoptedVolume) -> None:
     """With another volume, as after a rename of the project, the single container would create an empty database."""
-    if not override.mounts_of(service, taken.volume):
+    if not compose_project.mounts_of_volume(service, taken.volume):
         hint = f"mount it at {taken.mount}"
         if not taken.volume.startswith("/"):
             keys = f"name: {taken.volume} and external: true"
@@ -126,7 +127,7 @@ def _require_valid_command(
         raise Refused(f"{image} rejects the service's settings: {' / '.join(output.splitlines()[-3:])}", hint=hint)
 
 
-def _what_to_write(cluster: Cluster, state: Record, service: Mapping[str, Any]) -> str:
+def _what_to_write(cluster: Cluster, state: AdoptionRecord, service: Mapping[str, Any]) -> str:
     spec = cluster.project.spec
     volume, mount, image = spec.application.volumes["db1"], layout(spec.postgres).mount, node_image(spec)
     steps = []
@@ -134,7 +135,7 @@ def _what_to_write(cluster: Cluster, state: Record, service: Mapping[str, Any]) 
         steps.append(f"base its Dockerfile on PostgreSQL {spec.postgres}, as with FROM {image}")
     elif service.get("image") != image:
         steps.append(f"outside haop's lines, write image: {image}")
-    targets = [each["target"] for each in override.mounts_of(service, volume)]
+    targets = [each["target"] for each in compose_project.mounts_of_volume(service, volume)]
     if not targets and not volume.startswith("/"):
         steps.append(f"under the top-level key volumes, give its volume name: {volume} and external: true")
     if mount not in targets:

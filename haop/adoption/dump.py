@@ -9,7 +9,8 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from haop.adoption.record import AdoptedVolume, OldContainer, OldServer, Remark
+from haop.adoption.facts import OldContainer, OldServer, Remark
+from haop.application.adoption_record import AdoptedVolume
 from haop.docker import selinux
 from haop.docker.containers import Containers
 from haop.docker.helpers import run_isolated
@@ -22,9 +23,9 @@ from haop.operations.init import newest_image
 from haop.postgres.connection import query
 from haop.project import rendering
 from haop.runtimes.compose.preflight import pull_missing
+from haop.runtimes.jobs import RunningJob, StepFailed, values
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
-from haop.upgrade.jobs import RunningJob, StepFailed, values
 
 STEPS = ("copy", "serve", "checksum", "rehearse", "restore")  # each has a container CLUSTER-adopt-STEP
 

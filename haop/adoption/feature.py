@@ -20,18 +20,19 @@ class AdoptionFeature(Feature):
         adopted_volume.replace_lost(cluster, progress)
         if not cluster.project.spec.application.service:
             return cluster
-        from haop.adoption import gitignore, hand_over, passwords, renamed, service
-        from haop.adoption.record import Record
+        from haop.adoption import after_move, passwords, renamed
+        from haop.application import database_service, gitignore
+        from haop.application.adoption_record import AdoptionRecord
 
         with tolerated("git may not ignore .env", OSError):
             gitignore.provide(cluster.project.root, cluster.project.spec)
-        service.restore_files(cluster, progress)
-        hand_over.follow_folder(cluster.project, progress)
-        hand_over.reclaim(cluster, progress)
-        state = Record.read(cluster.project.root)
+        database_service.restore_files(cluster, progress)
+        after_move.apply_rename(cluster.project, progress)
+        after_move.reclaim(cluster, progress)
+        state = AdoptionRecord.read(cluster.project.root)
         if not (state and state.override):
             return cluster
-        return passwords.add_own_superuser(renamed.follow(cluster, state, progress), state)
+        return passwords.add_own_superuser(renamed.apply_rename(cluster, state, progress), state)
 
     def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
         if cluster.project.spec.application.volumes:
@@ -45,7 +46,7 @@ class AdoptionFeature(Feature):
             from haop.adoption import passwords
 
             with tolerated("the application's passwords were not noted"), suppress(NoPrimary):
-                passwords.follow(cluster, may_set=False)
+                passwords.reconcile(cluster, may_set=False)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
         adopted_volume.relabel(cluster)
@@ -60,21 +61,22 @@ class AdoptionFeature(Feature):
         from haop.adoption import passwords, service
 
         if cluster.project.spec.application.shares_machine:
-            passwords.follow(cluster, may_set=True)
+            passwords.reconcile(cluster, may_set=True)
         with tolerated("the adopted service was not updated", HaopError, OSError):
             service.renew(cluster, progress)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:
-        from haop.adoption import gitignore, hand_over
+        from haop.adoption import after_move
+        from haop.application import gitignore
 
         gitignore.provide(cluster.project.root, cluster.project.spec)
-        hand_over.join(cluster, start)
+        after_move.join(cluster, start)
 
     def after_deletion(self, cluster: Cluster) -> None:
         if cluster.project.spec.application.hosts_endpoint:
-            from haop.adoption import hand_over
+            from haop.application import override_record
 
-            hand_over.record(cluster.project).write(None)
+            override_record.hosts_record(cluster.project).write(None)
 
     def follow_passwords(self, cluster: Cluster) -> None:
         from haop.adoption import passwords
@@ -87,7 +89,7 @@ class AdoptionFeature(Feature):
             return False
         from haop.adoption import passwords
 
-        passwords.follow(cluster, may_set=False)
+        passwords.reconcile(cluster, may_set=False)
         return True
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:

@@ -10,10 +10,12 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import hand_over, override, placeholder_volume, renamed, start
+from haop.adoption import placeholder_volume
 from haop.adoption.container import connect_client
-from haop.adoption.image import declared
-from haop.adoption.record import Override, Record
+from haop.application import override_file, override_record, relocation, start_command
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.database_image import declared
+from haop.application.override import Override
 from haop.cluster import Cluster, adopted_volume
 from haop.docker.containers import GUEST
 from haop.docker.registry import tag_of
@@ -41,9 +43,9 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             message=f"{role} has the password in your application's variables; haop's own .env has another one",
         )
     root = cluster.project.root
-    if not ((state := Record.read(root)) and state.override and state.done):
+    if not ((state := AdoptionRecord.read(root)) and state.override and state.done):
         return
-    if renamed.has_moved(state.override, root):
+    if relocation.has_moved(state.override, root):
         yield _folder_moved(state.override, Severity.WARNING if state.taken.volume.startswith("/") else Severity.INFO)
         return
     with connect_client() as docker:
@@ -59,11 +61,11 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def of_moved_lines(project: Project) -> Iterator[Finding]:
     """An older checkout has no lines, or those for the cluster that has moved here."""
-    if not (lines := hand_over.lines_of(project)):
+    if not (lines := override_record.override_of(project)):
         return
-    if renamed.has_moved(lines, project.root):
+    if relocation.has_moved(lines, project.root):
         yield _folder_moved(lines, Severity.INFO)
-    elif not override.is_for_hosts(lines):
+    elif not override_file.is_for_hosts(lines):
         missing = f"haop's lines for {project.spec.name} are missing in {Path(lines.file).name}"
         advice = f"before the next docker compose up, run: haop adopt {lines.service}"
         yield _note(code="lines-missing", message=f"{missing}; {advice}")
@@ -75,7 +77,7 @@ def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
     The application works nevertheless, so no exit code changes.
     """
     project = cluster.project
-    if not ((lines := hand_over.lines_of(project)) and (named := override.named_folder(lines))):
+    if not ((lines := override_record.override_of(project)) and (named := override_file.named_folder(lines))):
         return
     if named.resolve() != project.root:  # the service leads to another cluster
         return
@@ -124,8 +126,8 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not application_stack.stopped_at(cluster.project):
         return
     if not any(node.service.put_back for node in status.nodes):
-        lines = hand_over.lines_of(cluster.project)
-        command = start.command(lines) if lines else "docker compose up --detach"
+        lines = override_record.override_of(cluster.project)
+        command = start_command.command(lines) if lines else "docker compose up --detach"
         yield _note(code="stopped-with-stack", message=f"the nodes were stopped with your stack; to start: {command}")
     for name in cluster.project.spec.application.volumes:
         if status.node(name).service.state is State.STOPPED and (
@@ -157,13 +159,14 @@ def _major(container: Mapping[str, Any]) -> str | None:
 
 def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
     file, service = Path(lines.file).name, lines.service
-    missing = "" if override.is_written(lines) else f"haop's lines are missing in {file}"
+    missing = "" if override_file.is_written(lines) else f"haop's lines are missing in {file}"
     if container and GUEST not in container["Labels"]:
         started = f"{service} was started from the image {container['Image']}, and does not lead to the cluster"
         if missing:
             advice = "write them again"
         else:
-            advice = f"if that was a mistake: {start.command(lines)}; else move haop's lines into a file of that start"
+            command = start_command.command(lines)
+            advice = f"if that was a mistake: {command}; else move haop's lines into a file of that start"
         yield Finding(
             code="service-replaced",
             severity=Severity.ERROR,
@@ -176,7 +179,7 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
         )
 
 
-def _other_image(cluster: Cluster, state: Record, lines: Override) -> Iterator[Finding]:
+def _other_image(cluster: Cluster, state: AdoptionRecord, lines: Override) -> Iterator[Finding]:
     spec, image = cluster.project.spec, declared_image(cluster.project, lines)
     if (
         not image

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from haop.adoption.container import connect_client
-from haop.adoption.record import Record
+from haop.application.adoption_record import AdoptionRecord
 from haop.errors import Refused
 from haop.model.named_folder import folder_in
 from haop.operations.init import name_from
@@ -23,7 +23,7 @@ class LostFolder:
 
     root: Path
     cluster: str
-    record: Record
+    record: AdoptionRecord
     files: applied.Files = field(repr=False)
 
 
@@ -34,7 +34,7 @@ def find(service: str, folder: Path) -> LostFolder | None:
     for cluster in _candidates(service, folder):
         with tolerated(f"the cluster {cluster} was not examined"):
             files = applied_volume.read(cluster)
-            record = Record.parse(files.get(_RECORD, b"").decode())
+            record = AdoptionRecord.parse(files.get(_RECORD, b"").decode())
             if not (record and record.done and (lines := record.override)):
                 continue
             if lines.service == service and Path(lines.project.folder).resolve() == folder.resolve():

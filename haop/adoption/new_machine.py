@@ -2,8 +2,11 @@
 
 from dataclasses import replace
 
-from haop.adoption import application, destination, override, renamed, start
-from haop.adoption.record import Account, ComposeProject, Override, Record
+from haop.adoption import destination
+from haop.application import compose_project, override_file, relocation, start_command, without_override
+from haop.application.adoption_record import Account, AdoptionRecord
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import node_image
@@ -22,7 +25,7 @@ def prepare(cluster: Cluster, progress: Progress) -> None:
         Refused: Compose cannot read the application's files, or the image cannot be pulled or built.
     """
     root = cluster.project.root
-    state = Record.read(root)
+    state = AdoptionRecord.read(root)
     try:
         lines = state.override if state else _lines_in_folder(cluster.project)
         _provide_image(cluster, lines, progress)
@@ -35,14 +38,14 @@ def prepare(cluster: Cluster, progress: Progress) -> None:
 
 def _lines_in_folder(project: Project) -> Override | None:
     root, service = project.root, project.spec.application.service
-    if not (service and (file := override.file_in(root.parent))):
+    if not (service and (file := override_file.find(root.parent))):
         return None
-    stack = ComposeProject(name="", folder=str(root.parent), files=start.files_with(file, root.parent))
-    copy = override.copy_path(str(file), root) if override.without_lines(file).strip() else None
-    lines = override.located(Override(project=stack, service=service, file=str(file), copy=copy, text=""), root)
-    if override.named_folder(lines) != root:
+    stack = ComposeProject(name="", folder=str(root.parent), files=start_command.files_including(file, root.parent))
+    copy = override_file.backup_path(str(file), root) if override_file.user_text(file).strip() else None
+    lines = override_file.located(Override(project=stack, service=service, file=str(file), copy=copy, text=""), root)
+    if override_file.named_folder(lines) != root:
         return None
-    return replace(lines, project=replace(lines.project, name=application.default_name(lines.project)))
+    return replace(lines, project=replace(lines.project, name=compose_project.default_name(lines.project)))
 
 
 def _provide_image(cluster: Cluster, lines: Override | None, progress: Progress) -> None:
@@ -50,10 +53,12 @@ def _provide_image(cluster: Cluster, lines: Override | None, progress: Progress)
     project = cluster.project
     containers, image = cluster.runtime.containers(project.spec.nodes[0].name), node_image(project.spec)
     if lines and image.startswith("haop-adopted-") and not containers.has_image(image):
-        stack = renamed.lines_beside(project.root, lines).project
+        stack = relocation.after_rename(project.root, lines).project
         with progress.step(f"build {lines.service}"):
-            application.build(stack, lines.service)
-        containers.tag(application.service(stack, lines.service).get("image", f"{stack.name}-{lines.service}"), image)
+            compose_project.build(stack, lines.service)
+        containers.tag(
+            compose_project.service(stack, lines.service).get("image", f"{stack.name}-{lines.service}"), image
+        )
     pull_missing(containers, image, progress.step, project.spec.compose.platform)
 
 
@@ -61,17 +66,17 @@ def _write_record(cluster: Cluster, lines: Override) -> None:
     """As if the service had been adopted with the cluster's present version and volume."""
     project, spec = cluster.project, cluster.project.spec
     node, volume = next(iter(spec.application.volumes.items()))
-    service = override.service_without_lines(lines, project.state)
+    service = without_override.service(lines, project.state)
     if not (place := destination.place_of(cluster.runtime.containers(node), node_image(spec), service, spec.postgres)):
         raise Refused(f"in your Compose files, {lines.service} has no volume for its PGDATA", hint=f"mount {volume}")
     is_made = cluster.secrets.admin_user == SUPERUSER != spec.owner  # else the application has had that role
-    Record(
+    AdoptionRecord(
         container=service.get("container_name", f"{lines.project.name}-{lines.service}-1"),
         id=_NO_CONTAINER,
         taken=replace(place, volume=volume),
         accounts=(Account(name=SUPERUSER, made=is_made, password_key="POSTGRES_PASSWORD"),),  # noqa: S106 - its name
         undo=("haop adopt --undo",),
-        override=override.rewrite(lines, project.root),
+        override=relocation.write_names(lines, project.root),
         postgres=spec.postgres,
         image=service.get("image", ""),
     ).save(project.root, prepared=True, moved=True, done=True)

@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
-from haop.adoption import override, proof, service
+from haop.adoption import proof
 from haop.adoption.container import OldContainerClient
-from haop.adoption.record import Record
+from haop.application import database_service, override_file
+from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
@@ -55,7 +56,7 @@ class AdoptionOutage(Outage):
             with defer_signals(), self.progress.step(f"start {self._state.container} again, with all its data"):
                 self._start_old(self._state)
             return
-        service.start(cluster := self.cluster, self.progress)
+        database_service.start(cluster := self.cluster, self.progress)
         with suppress(HaopError):  # it admits them by itself after a minute
             proof.admit_clients(cluster)
         super().start()
@@ -67,12 +68,12 @@ class AdoptionOutage(Outage):
         return f"remove the cause, then: {self._state.command(self.project.root)}"
 
     @property
-    def _state(self) -> Record:
-        state = Record.read(self.project.root)
+    def _state(self) -> AdoptionRecord:
+        state = AdoptionRecord.read(self.project.root)
         assert state
         return state
 
-    def _start_old(self, state: Record) -> None:
+    def _start_old(self, state: AdoptionRecord) -> None:
         self._docker.require_no_server(state.taken)
         cluster, spec = self.cluster, self.project.spec
         if any(cluster.engine.role_on_disk(node.name) for node in spec.nodes[1:]):  # `haop up` after an interruption
@@ -89,9 +90,9 @@ class AdoptionOutage(Outage):
             self._docker.await_server(state.container)
             on_error.pop_all()
 
-    def _give_back(self, state: Record) -> None:
+    def _give_back(self, state: AdoptionRecord) -> None:
         if state.moved:  # a dump is out of date from now on
             state.save(self.project.root, moved=False)
         self._docker.start(self._docker.find(state.container).id, state.restart)
         if state.override:
-            override.remove(state.override)
+            override_file.remove(state.override)

@@ -8,17 +8,16 @@ import json
 import logging
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from urllib.parse import unquote
 
-from haop.adoption import application
 from haop.adoption.container import connect_client
-from haop.adoption.record import Record
-from haop.cluster import Cluster
+from haop.application import compose_project, logins
+from haop.application.adoption_record import AdoptionRecord
+from haop.cluster import Cluster, sessions
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.authentication import ADMIN, ADMIN_KEY
@@ -32,33 +31,22 @@ from haop.project.audit import record
 from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
 from haop.system import state_file
 from haop.system.tolerance import tolerated
-from haop.upgrade import databases
 
 _LOG = logging.getLogger(__name__)
-# A password in a URL, or in a connection string of libpq, JDBC or .NET.
-_EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
 _NAMES_A_SECRET = re.compile(r"(?i)pass|pwd|secret|^$")  # a file of `secrets` has no name here
 _SECRET_BYTES = 4096
 
 
-def candidates(values: Iterable[str]) -> Iterator[str]:
-    """The values of variables, and the passwords within them."""
-    for value in values:
-        yield value
-        for embedded in (found[1] for pattern in _EMBEDDED if (found := pattern.search(value))):
-            yield from (embedded, unquote(embedded))
-
-
 def of_stack(cluster: Cluster) -> list[str]:
     """What may be a password in the containers of the application's project, or in its Compose files."""
-    state, variables = Record.read(cluster.project.root), []
+    state, variables = AdoptionRecord.read(cluster.project.root), []
     endpoint = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
     if endpoint:
         with connect_client() as docker:
             variables += docker.variables(endpoint)
     if state and state.override:
         with tolerated("the passwords in your Compose files are unknown", HaopError, OSError):
-            found = application.configuration(state.override.project)
+            found = compose_project.configuration(state.override.project)
             pairs = (pair for each in found["services"].values() for pair in each.get("environment", {}).items())
             variables += [(name, value.replace("$$", "$")) for name, value in pairs if value]
             variables += [("", _read(each["file"])) for each in found.get("secrets", {}).values() if "file" in each]
@@ -67,7 +55,11 @@ def of_stack(cluster: Cluster) -> list[str]:
     words = {SUPERUSER, "postgresql", spec.owner, spec.database, spec.sidecars[PrimaryEndpoint.name].guest_of}
     own = ((name, value) for name, value in variables if value and not name.startswith("HAOP_"))
     return [
-        *dict.fromkeys(candidates(value for name, value in own if value not in words or _NAMES_A_SECRET.search(name)))
+        *dict.fromkeys(
+            logins.password_candidates(
+                value for name, value in own if value not in words or _NAMES_A_SECRET.search(name)
+            )
+        )
     ]
 
 
@@ -77,13 +69,13 @@ def _read(path: str) -> str:
     return ""
 
 
-def follow(cluster: Cluster, *, may_set: bool) -> None:
+def reconcile(cluster: Cluster, *, may_set: bool) -> None:
     """Note the passwords that the application holds. With `may_set`, set new ones, and reset one that nobody holds."""
     if not (of_env := _of_env(cluster)):
         return
     if may_set:
         set_new(cluster)
-    with databases.primary(cluster) as link:
+    with sessions.on_primary(cluster) as link:
         stored, before = roles.verifiers(link, of_env), cluster.accounts.held_passwords
         wanted = {role: of_env[role] for role in stored}
         differing = [role for role in stored if not roles.matches(stored[role], role, of_env[role])]
@@ -127,7 +119,7 @@ def set_new(cluster: Cluster) -> None:
     if new := {role: each for role, each in of_env.items() if agreed.get(role, each) != each}:
         held = of_stack(cluster)
         if due := {role: each for role, each in new.items() if each in held}:
-            with databases.primary(cluster) as link:
+            with sessions.on_primary(cluster) as link:
                 _set(cluster, link, due)
             others = {role: each for role, each in cluster.accounts.held_passwords.items() if role not in due}
             _write(cluster, HELD_PASSWORDS, others)
@@ -185,7 +177,7 @@ def _write(cluster: Cluster, name: str, passwords: Mapping[str, str]) -> None:
         state_file.replace(path, json.dumps(passwords), mode=0o600)
 
 
-def add_own_superuser(cluster: Cluster, state: Record) -> Cluster:
+def add_own_superuser(cluster: Cluster, state: AdoptionRecord) -> Cluster:
     """An earlier release logs in as postgres, even if that role is the application's."""
     if cluster.secrets.admin_user == ADMIN or not state.done or any(account.made for account in state.accounts):
         return cluster

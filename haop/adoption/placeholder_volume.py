@@ -7,7 +7,8 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from haop.adoption.record import Override, Record
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.docker.files import packed
 from haop.docker.volumes import exists
@@ -22,7 +23,7 @@ def name(lines: Override) -> str:
     return f"{lines.project.name}_haop-empty"
 
 
-def mark(cluster: Cluster, state: Record) -> None:
+def mark(cluster: Cluster, state: AdoptionRecord) -> None:
     """From here on, a deletion is noticed."""
     assert state.override
     if path := _path(cluster, state.override):
@@ -30,7 +31,7 @@ def mark(cluster: Cluster, state: Record) -> None:
         replace(state, is_marked=True).save(cluster.project.root)
 
 
-def deleted_at(cluster: Cluster, state: Record) -> datetime | None:
+def deleted_at(cluster: Cluster, state: AdoptionRecord) -> datetime | None:
     """About when it was last deleted; None if it was not."""
     assert state.override
     containers, now = cluster.runtime.containers(_ENDPOINT), SYSTEM_CLOCK.now()

@@ -12,22 +12,12 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import (
-    application,
-    dump,
-    gitignore,
-    image,
-    override,
-    passwords,
-    problems,
-    record,
-    renamed,
-    rules,
-    start,
-)
+from haop.adoption import dump, override_placement, override_setup, problems, renamed, rules
 from haop.adoption.container import connect_client
-from haop.adoption.record import Adoption, Dump, OldContainer, OldServer, Record, Remark
+from haop.adoption.facts import Adoption, OldContainer, OldServer, Remark
 from haop.adoption.unfinished import outdated_folder
+from haop.application import adoption_record, compose_project, database_image, gitignore, logins, start_command
+from haop.application.adoption_record import AdoptionRecord, Dump
 from haop.docker.compose import check_version
 from haop.docker.containers import Containers
 from haop.docker.volumes import exists
@@ -63,7 +53,7 @@ class AdoptOptions:
 
 def plan(
     reference: str, base: Path, directory: Path | None, options: AdoptOptions, progress: Progress = NO_PROGRESS
-) -> tuple[Path, Adoption | Record]:
+) -> tuple[Path, Adoption | AdoptionRecord]:
     """The project's folder and the plan, or the record of an adoption that was already started there.
 
     A service of the Compose project in `base` is adopted in place, unless a folder is named.
@@ -80,7 +70,7 @@ def plan(
         in_place = is_here and reference == old.service and not directory
         if not directory:
             _require_local_files(old)
-        if reference == old.service != old.name and not (is_here or directory) and override.default_file(base):
+        if reference == old.service != old.name and not (is_here or directory) and compose_project.default_file(base):
             raise Refused(
                 f"this folder's Compose project has no container of {reference}; {old.name} belongs to another one",
                 hint=Hint(
@@ -116,7 +106,7 @@ def plan(
         sharing = (
             name
             for name, values in old.socket_users.items()
-            if {*known.values()}.isdisjoint(passwords.candidates(values))
+            if {*known.values()}.isdisjoint(logins.password_candidates(values))
         )
         reasons += problems.of_service(old, config, [*sharing])
     if name == old.stack:
@@ -170,19 +160,21 @@ def _with_files(old: OldContainer, files: Sequence[str], *, in_place: bool) -> O
     if not (in_place and old.project):
         hint = "name the service, without DIR, and give -f as you give it to docker compose"
         raise Refused(f"-f is for a service that is adopted in its Compose project, and {old.name} is not", hint=hint)
-    return replace(old, project=start.with_files(old.project, files))
+    return replace(old, project=start_command.with_files(old.project, files))
 
 
 def _with_lines(
     adoption: Adoption, server: OldServer, config: Mapping[str, Any], folder: Path, options: AdoptOptions
 ) -> Adoption:
     old = adoption.container
-    needed = image.for_lines(adoption.spec, image.of_service(config))
-    lines = override.plan(old, server, config, folder, adoption.spec, image=needed)
-    if options.files and not override.mounts_of(config, adoption.taken.volume):
+    needed = database_image.for_override(adoption.spec, compose_project.image_of(config))
+    lines = override_setup.render(old, server, config, folder, adoption.spec, image=needed)
+    if options.files and not compose_project.mounts_of_volume(config, adoption.taken.volume):
         message = f"with these files, {old.service} does not mount {adoption.taken.volume}, which has its data"
         raise Refused(message, hint="give -f as you give it to docker compose")
-    chosen = start.choose(lines, lines.project, adoption.taken.volume, folder, may_create=not options.files)
+    chosen = override_placement.choose(
+        lines, lines.project, adoption.taken.volume, folder, may_create=not options.files
+    )
     remarks = (*chosen.remarks, *adoption.remarks)
     return replace(adoption, override=chosen.lines, start=chosen.command, remarks=remarks)
 
@@ -225,7 +217,7 @@ def _rehearsed(adoption: Adoption, server: OldServer, known: Mapping[str, str], 
     return replace(adoption, dump=planned, remarks=(*adoption.remarks, *warnings))
 
 
-def _resumed(folder: Path, found: Record, options: AdoptOptions) -> tuple[Path, Record]:
+def _resumed(folder: Path, found: AdoptionRecord, options: AdoptOptions) -> tuple[Path, AdoptionRecord]:
     """Refuse other choices than the adoption began with."""
     project = load(folder)
     if not found.released and (finding := outdated_folder(project)):
@@ -273,7 +265,7 @@ def _config(old: OldContainer, *, has_named_files: bool) -> Mapping[str, Any]:
     assert old.project
     assert old.service
     try:
-        return application.service(old.project, old.service)
+        return compose_project.service(old.project, old.service)
     except CommandFailed as error:
         hint = "set the variables that `docker compose config` needs in this shell"
         if has_named_files:
@@ -302,7 +294,7 @@ def _check_project(folder: Path, adoption: Adoption) -> None:
     location.require_trusted_place(folder)
     check_config(rendered[CONFIG])
     existing = [name for name in (*rendered, "stack") if (folder / name).exists() and name != ".gitignore"]
-    if existing and not record.path(folder).exists():
+    if existing and not adoption_record.path(folder).exists():
         hint = (
             "choose another name: --name"
             if adoption.override
@@ -323,22 +315,22 @@ def _refuse(old: OldContainer, reasons: list[Remark]) -> None:
         raise Refused(f"{old.name} cannot be adopted: {'; '.join(r.message for r in reasons)}", hint=hints)
 
 
-def _existing_in_place_record(service: str, base: Path) -> tuple[Path, Record] | None:
+def _existing_in_place_record(service: str, base: Path) -> tuple[Path, AdoptionRecord] | None:
     """Find a started in-place adoption by its record, because the old container may be gone."""
     for config in sorted(base.glob(f"*/{CONFIG}")):
-        if (found := Record.read(config.parent)) and found.override and found.override.service == service:
+        if (found := AdoptionRecord.read(config.parent)) and found.override and found.override.service == service:
             renamed.require_in_place(found.override, config.parent.resolve())
             return config.parent.resolve(), found
     return None
 
 
-def _existing_record(folder: Path, old: OldContainer) -> Record:
+def _existing_record(folder: Path, old: OldContainer) -> AdoptionRecord:
     """The adoption that was started in this folder.
 
     Raises:
         Refused: the folder belongs to another project.
     """
-    if not (found := Record.read(folder)):
+    if not (found := AdoptionRecord.read(folder)):
         raise Refused(f"{folder} is already a project", hint=Hint("choose a new folder: haop adopt NAME DIR", "adopt"))
     if found.id != old.id and not (found.override and found.container == old.name):
         raise Refused(f"{folder} belongs to the adopted {found.container}, not {old.name}", hint="choose a new folder")
@@ -347,7 +339,7 @@ def _existing_record(folder: Path, old: OldContainer) -> Record:
 
 def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) -> dict[str, str]:
     """The password of each role, found by matching --passfile and the Compose variables against its hash."""
-    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *passwords.candidates(old.variables))))]
+    candidates = [*dict.fromkeys(filter(None, (*given, old.password, *logins.password_candidates(old.variables))))]
     needed = {old.login, "postgres", *(database.owner for database in server.databases)}
     found = {}
     for role in server.roles:

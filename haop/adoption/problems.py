@@ -6,8 +6,9 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.adoption import service_keys
-from haop.adoption.record import AdoptedVolume, OldContainer, OldDatabase, OldServer, Remark
+from haop.adoption.facts import OldContainer, OldDatabase, OldServer, Remark
 from haop.adoption.service_keys import Fate
+from haop.application.adoption_record import AdoptedVolume
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.hint import Hint, for_each, tablespace_removal

@@ -11,8 +11,8 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from haop.adoption import application, override
-from haop.adoption.record import Record
+from haop.application import database_service, trial_container
+from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.docker import helpers, libpq, temporary
 from haop.docker.containers import Containers
@@ -70,7 +70,7 @@ class Client:
 class ClientContainer:
     """Starts the client at its first use, and keeps it for the next proof until `close`."""
 
-    def __init__(self, cluster: Cluster, state: Record) -> None:
+    def __init__(self, cluster: Cluster, state: AdoptionRecord) -> None:
         self._cluster = cluster
         self._lines = state.override
         self._removal = ExitStack()
@@ -86,7 +86,7 @@ class ClientContainer:
         self.close()
         network, port = spec.name, INNER_PORT
         if self._lines:
-            network, port = override.network(self._lines), self._lines.port
+            network, port = database_service.network(self._lines), self._lines.port
         idle = helpers.idle(containers, node_image(spec), "adopt-client", network)
         container, address = self._removal.enter_context(idle)
         self._client = Client(containers, container, address, port)
@@ -98,7 +98,7 @@ class ClientContainer:
         self._removal.close()
 
 
-def rehearse(cluster: Cluster, state: Record, client: ClientContainer) -> None:
+def rehearse(cluster: Cluster, state: AdoptionRecord, client: ClientContainer) -> None:
     """Start a node on throwaway data, and the real endpoint beside the old service, and connect through it.
 
     Call `remove_rehearsal` afterwards, also after an error.
@@ -114,7 +114,7 @@ def rehearse(cluster: Cluster, state: Record, client: ClientContainer) -> None:
         running.provide_service(cluster)
         if state.override:
             host = endpoint = _second_endpoint(spec)
-            application.run_beside(state.override, host, cluster.project.state)
+            trial_container.start(state.override, host, cluster.project.state)
         else:
             runtime.start(services[_ENDPOINT])
             host, endpoint = PRIMARY_NAME, containers.id(_ENDPOINT)
@@ -122,7 +122,7 @@ def rehearse(cluster: Cluster, state: Record, client: ClientContainer) -> None:
     _await_answer(cluster, node, endpoint, lambda: asking.ask(host, login, _WRITE))
 
 
-def remove_rehearsal(cluster: Cluster, state: Record) -> None:
+def remove_rehearsal(cluster: Cluster, state: AdoptionRecord) -> None:
     """Remove its node and its endpoint, if they exist. The node's data are in the container itself."""
     spec, containers = cluster.project.spec, cluster.runtime.containers(_ENDPOINT)
     with alongside(lambda: containers.remove(spec.nodes[1].name)):
@@ -144,7 +144,7 @@ def admit_clients(cluster: Cluster) -> None:
     cluster.runtime.run_script(cluster.sidecar(_ENDPOINT), "admit")
 
 
-def verify(cluster: Cluster, state: Record, asking: Client, before: Mapping[str, str | None]) -> None:
+def verify(cluster: Cluster, state: AdoptionRecord, asking: Client, before: Mapping[str, str | None]) -> None:
     """Connect as the application does, and compare the session's settings with those that the old server gave it.
 
     Raises:

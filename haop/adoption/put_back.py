@@ -1,6 +1,6 @@
 """`haop adopt --use-files` and `--discard-files`: the decision on files that were put into the volume."""
 
-from haop.adoption import service
+from haop.application import database_service
 from haop.backup import repository
 from haop.backup.config import Archive
 from haop.backup.restore import restorable
@@ -122,5 +122,5 @@ def _history(cluster: Cluster) -> tuple[int, str]:
 
 def _start(cluster: Cluster, progress: Progress) -> status.Assessment:
     process.stop(cluster.project)  # its container may have mounted the folder that was replaced
-    service.start(cluster, progress)
+    database_service.start(cluster, progress)
     return up.up(cluster, progress)

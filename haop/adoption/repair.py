@@ -5,10 +5,21 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.adoption import adopt, application, gitignore, hand_over, override, override_refresh, start
+from haop.adoption import adopt, override_placement, override_setup
 from haop.adoption.container import connect_client
+from haop.adoption.facts import OldContainer, Placement
 from haop.adoption.lost_folder import LostFolder
-from haop.adoption.record import OldContainer, Override, Record, Start
+from haop.application import (
+    compose_project,
+    database_service,
+    gitignore,
+    override_file,
+    override_record,
+    override_refresh,
+    start_command,
+)
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import Refused
@@ -24,17 +35,17 @@ class Repair:
     """What an adopted service lacks."""
 
     root: Path
-    record: Record
+    record: AdoptionRecord
     lost: LostFolder | None
     files: Sequence[str]  # of --file
     present: Override  # where the lines are, or were
     is_written: bool
-    start: Start
+    start: Placement
     is_replaced: bool  # its container was created without the lines
     problem: str | None  # None: there is nothing to do
 
 
-def plan(root: Path, record: Record, files: Sequence[str], lost: LostFolder | None = None) -> Repair:
+def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFolder | None = None) -> Repair:
     """Changes nothing.
 
     Raises:
@@ -43,27 +54,27 @@ def plan(root: Path, record: Record, files: Sequence[str], lost: LostFolder | No
     assert record.override
     incomplete = root if lost else _incomplete_successor(root)
     project = None if incomplete else _serving_project(root)
-    recorded = (project and hand_over.lines_of(project)) or record.override
-    present, container = override.located(recorded, root), _container(recorded)
-    is_written = override.is_written(present)
+    recorded = (project and override_record.override_of(project)) or record.override
+    present, container = override_file.located(recorded, root), _container(recorded)
+    is_written = override_file.is_written(present)
     is_replaced = bool(container and not container.managed_by_haop)
     started = present.project
-    if container and container.project and application.existing_files(container.project):
+    if container and container.project and compose_project.existing_files(container.project):
         may_be_overruled = not container.running and present.file in container.project.files[:-1]  # by a later file
         if is_replaced or may_be_overruled:
             started = container.project
     if files:
-        started = start.with_files(started, files)
+        started = start_command.with_files(started, files)
     # A start without a file that was lost is no sign of -f.
     may_create = not (files or Path(present.file).exists())
-    chosen = start.choose(present, started, record.taken.volume, root, may_create=may_create)
+    chosen = override_placement.choose(present, started, record.taken.volume, root, may_create=may_create)
 
     name, problem = Path(present.file).name, None
     if not project:
         problem = f"haop's files in {incomplete} are missing"
     elif not is_written:
         problem = f"haop's lines are missing in {name}"
-    elif project.spec.hosts and not override.is_for_hosts(present):
+    elif project.spec.hosts and not override_file.is_for_hosts(present):
         problem = f"haop's lines in {name} are from before the move"
     elif is_replaced:
         problem = f"it was started without haop's lines in {name}"
@@ -90,7 +101,9 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
     if lost := repair.lost:
         with progress.step(f"write {root.name} again"):
             join.complete(root, lost.files, lost.cluster)
-        repair = plan(root, Record.read(root) or lost.record, repair.files)  # the cluster's own records may be newer
+        repair = plan(
+            root, AdoptionRecord.read(root) or lost.record, repair.files
+        )  # the cluster's own records may be newer
     if successor := _incomplete_successor(root):
         with progress.step(f"write {successor.name} again"):
             restored = join.restore_over_hosts(successor).project
@@ -104,16 +117,16 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
             unfinished.require_allowed(project, "up", changing=True)
             apply(cluster, progress)  # `haop down` removes the network that the service needs
         override_refresh.provide_volume(cluster, progress)
-        lines = override_refresh.of(project, repair.start.lines)
+        lines = override_refresh.current(project, repair.start.lines)
         with progress.step(f"write {Path(lines.file).name}"), defer_signals():
-            override.move(repair.present, lines, repair.record.taken.volume)
+            override_setup.move(repair.present, lines, repair.record.taken.volume)
             record = _save(repair, project, lines)
         audit.record(project, "adopt", f"haop's lines are in {lines.file}")
         if project.spec.follows:
-            application.create(lines.project, lines.service)
+            compose_project.create(lines.project, lines.service)
             return None
         if project.spec.hosts:
-            hand_over.lead_to(cluster, progress)
+            database_service.lead_to(cluster, progress)
             ENDPOINT.after_up(cluster, progress)
             return status.observe(cluster)
     return adopt.execute(root, record, progress)
@@ -145,7 +158,7 @@ def _container(lines: Override) -> OldContainer | None:
             found = docker.find(listed["Id"])
             if found.project and Path(found.project.folder).resolve() == Path(lines.project.folder).resolve():
                 return found
-            if found.project and found.managed_by_haop and not application.existing_files(found.project):
+            if found.project and found.managed_by_haop and not compose_project.existing_files(found.project):
                 return found  # its labels keep the path from before a rename
     return None
 
@@ -156,7 +169,7 @@ def _outage(project: Project, container: OldContainer | None) -> str | None:
     return next((finding.message for finding in adopt.outages(status.observe(Cluster.of(project)))), None)
 
 
-def _save(repair: Repair, project: Project, lines: Override) -> Record:
+def _save(repair: Repair, project: Project, lines: Override) -> AdoptionRecord:
     if project.spec.hosts:
-        hand_over.record(project).write(lines)
+        override_record.hosts_record(project).write(lines)
     return replace(repair.record, override=lines).save(repair.root)

@@ -6,7 +6,8 @@ from pathlib import Path
 from shlex import quote
 
 from haop.adoption import adopt, afresh, put_back, repair, summary
-from haop.adoption.record import Adoption, Record
+from haop.adoption.facts import Adoption
+from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.finding import Severity
@@ -16,11 +17,11 @@ from haop.project import load, location
 from haop.system.dialogue import Operator, on_interrupt
 
 
-def is_complete(plan: Adoption | Record) -> bool:
-    return isinstance(plan, Record) and plan.done and not plan.released
+def is_complete(plan: Adoption | AdoptionRecord) -> bool:
+    return isinstance(plan, AdoptionRecord) and plan.done and not plan.released
 
 
-def container_name(plan: Adoption | Record) -> str:
+def container_name(plan: Adoption | AdoptionRecord) -> str:
     return plan.container if isinstance(plan.container, str) else plan.container.name
 
 
@@ -29,7 +30,7 @@ def short_path(root: Path) -> str:
     return str(root.relative_to(Path.cwd()) if root.is_relative_to(Path.cwd()) else root)
 
 
-def command_for(root: Path, plan: Adoption | Record | None = None) -> str:
+def command_for(root: Path, plan: Adoption | AdoptionRecord | None = None) -> str:
     """`haop`, with -C unless it finds the project from the operator's folder after the adoption."""
     try:
         is_found = location.find(Path.cwd()) == root
@@ -49,7 +50,7 @@ def naming_folder(haop: str) -> Iterator[None]:
         raise
 
 
-def run(root: Path, plan: Adoption | Record, passwords: Sequence[str], operator: Operator) -> None:
+def run(root: Path, plan: Adoption | AdoptionRecord, passwords: Sequence[str], operator: Operator) -> None:
     """Ask, then adopt, or complete an adoption.
 
     Raises:
@@ -88,7 +89,7 @@ def run_repair(plan: repair.Repair, operator: Operator) -> None:
 
 def replace_data(cluster: Cluster, action: str, named: str | None, operator: Operator, *, dry_run: bool) -> None:
     """Do --afresh, --use-files or --discard-files; `named` is the container, if the command names one."""
-    if named and (state := Record.read(cluster.project.root)):
+    if named and (state := AdoptionRecord.read(cluster.project.root)):
         state.require_named(named)
     replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]
     replace(cluster, operator, dry_run=dry_run)

@@ -9,16 +9,8 @@ from ipaddress import IPv4Network
 from typing import Any
 
 from haop.adoption import container_settings
-from haop.adoption.record import (
-    NOTE,
-    Account,
-    AdoptedVolume,
-    Adoption,
-    OldContainer,
-    OldDatabase,
-    OldServer,
-    Remark,
-)
+from haop.adoption.facts import NOTE, Adoption, OldContainer, OldDatabase, OldServer, Remark
+from haop.application.adoption_record import Account, AdoptedVolume
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec

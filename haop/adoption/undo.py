@@ -11,12 +11,14 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from haop.adoption import application, destination, dump, override, placeholder_volume, renamed, rules, service
+from haop.adoption import destination, dump, placeholder_volume, renamed, rules
 from haop.adoption.container import OldContainerClient, connect_client
-from haop.adoption.record import NOTE, AdoptedVolume, OldContainer, OldServer, Record
+from haop.adoption.facts import NOTE, OldContainer, OldServer
 from haop.adoption.unfinished import undone_marker
+from haop.application import compose_project, database_service, override_file
+from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.backup.repository import local_time
-from haop.cluster import Cluster
+from haop.cluster import Cluster, row_counters
 from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.authentication import ADMIN
@@ -31,11 +33,10 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
-from haop.upgrade import databases
 from haop.upgrade import record as upgrades
 
 
-def plan(cluster: Cluster, progress: Progress) -> Record:
+def plan(cluster: Cluster, progress: Progress) -> AdoptionRecord:
     """The adoption to undo. Changes nothing, but may pull or build the service's image.
 
     Raises:
@@ -43,15 +44,16 @@ def plan(cluster: Cluster, progress: Progress) -> Record:
             container could not run on the data.
     """
     root, spec = cluster.project.root, cluster.project.spec
-    if not (state := Record.read(root)):
+    if not (state := AdoptionRecord.read(root)):
         back = "first return to one machine: haop move --back" if spec.hosts and spec.application.service else None
         raise Refused(f"the cluster in {root} was not made by haop adopt", hint=back)
     if follower := pairing.follower_of(cluster.project.records):
         raise Refused(f"{follower} follows this cluster", hint="first end that: haop follow --stop")
-    if (lines := state.override) and override.is_written(lines) and override.is_for_hosts(lines):
+    if (lines := state.override) and override_file.is_written(lines) and override_file.is_for_hosts(lines):
         hint = "first return to this cluster: haop move --back"
         raise Refused(
-            f"{lines.service} leads to the cluster in {override.named_folder(lines)}, which has newer data", hint=hint
+            f"{lines.service} leads to the cluster in {override_file.named_folder(lines)}, which has newer data",
+            hint=hint,
         )
     if state.override:
         renamed.require_in_place(state.override, root)
@@ -74,7 +76,7 @@ def plan(cluster: Cluster, progress: Progress) -> Record:
     return state
 
 
-def _with_destination(cluster: Cluster, state: Record, progress: Progress) -> Record:
+def _with_destination(cluster: Cluster, state: AdoptionRecord, progress: Progress) -> AdoptionRecord:
     spec, adopted = cluster.project.spec, _adopted_version(cluster, state)
     if not state.dump and spec.application.volumes.get("db1") != state.taken.volume:
         hint = Hint(f'give db1 volume = "{state.taken.volume}" in haop.toml again, then: haop up', "up")
@@ -99,7 +101,7 @@ def _with_destination(cluster: Cluster, state: Record, progress: Progress) -> Re
     return state
 
 
-def _adopted_version(cluster: Cluster, state: Record) -> str:
+def _adopted_version(cluster: Cluster, state: AdoptionRecord) -> str:
     if state.dump:
         return state.dump.version
     project = cluster.project
@@ -112,7 +114,7 @@ def _adopted_version(cluster: Cluster, state: Record) -> str:
     return str(state.postgres or next(upgraded_from, project.spec.postgres))
 
 
-def kept_data(cluster: Cluster, state: Record) -> str | None:
+def kept_data(cluster: Cluster, state: AdoptionRecord) -> str | None:
     """The data from before an upgrade that stay in the volume; None if there are none."""
     upgrade = upgrades.read(cluster.project)
     if not upgrade or state.returns_old_data:
@@ -128,15 +130,15 @@ def password_files(root: Path, spec: ClusterSpec) -> list[Path]:
     return [path for pattern in patterns for path in sorted(root.glob(pattern))]
 
 
-def lost_writes(cluster: Cluster, state: Record) -> str | None:
+def lost_writes(cluster: Cluster, state: AdoptionRecord) -> str | None:
     """What the old container will not have; None if it gets all data."""
     if not (state.dump and state.moved) or state.destination:
         return None
     since = f"every write since {local_time(datetime.fromisoformat(state.dump.since))}"
-    return f"{since}; {databases.written_rows(cluster, '' if state.released else state.dump.counters)}"
+    return f"{since}; {row_counters.written_rows(cluster, '' if state.released else state.dump.counters)}"
 
 
-def execute(cluster: Cluster, state: Record, progress: Progress, lost: str | None = None) -> Path:
+def execute(cluster: Cluster, state: AdoptionRecord, progress: Progress, lost: str | None = None) -> Path:
     """Return the volume to the old container. The standbys are deleted only after the old server answers.
 
     Returns:
@@ -214,7 +216,7 @@ class _Outage(outage.Outage):
             try:
                 super().start()
             finally:  # after that: it needs the cluster's network
-                service.start(self.cluster, self.progress)
+                database_service.start(self.cluster, self.progress)
             return
         with connect_client() as docker, self.progress.step(f"start {state.container}"):
             docker.require_no_server(state.returned)
@@ -231,9 +233,9 @@ class _Outage(outage.Outage):
             Hint("remove the cause, then: haop adopt --undo", "adopt") if self._without_cluster() else super().remedy()
         )
 
-    def _without_cluster(self) -> Record | None:
+    def _without_cluster(self) -> AdoptionRecord | None:
         """The record, unless the cluster has the data."""
-        state = Record.read(self.project.root)
+        state = AdoptionRecord.read(self.project.root)
         return state if state and (state.released or not state.moved) else None
 
 
@@ -250,7 +252,7 @@ def _others_may_be_primary(cluster: Cluster) -> bool:
     return any(cluster.may_be_primary(node.name) for node in cluster.project.spec.nodes if node.name != "db1")
 
 
-def _move_back(cluster: Cluster, state: Record, docker: OldContainerClient) -> None:
+def _move_back(cluster: Cluster, state: AdoptionRecord, docker: OldContainerClient) -> None:
     spec = cluster.project.spec
     slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
     settings = {**spec.parameters, "listen_addresses": "*"}
@@ -278,13 +280,13 @@ def _move_primary_to_adopted_node(cluster: Cluster, progress: Progress) -> None:
         switchover.execute(cluster, switchover.plan(cluster, "db1"), progress, ignore_event)
 
 
-def _start(docker: OldContainerClient, state: Record) -> tuple[OldContainer, OldServer]:
+def _start(docker: OldContainerClient, state: AdoptionRecord) -> tuple[OldContainer, OldServer]:
     if compose_override := state.override:
-        override.remove(compose_override)
+        override_file.remove(compose_override)
         with suppress(HaopError):  # unless the endpoint has replaced it; Compose would not restore its policy
             docker.start(state.id, state.restart)
         try:
-            application.start(compose_override.project, compose_override.service)
+            compose_project.start(compose_override.project, compose_override.service)
         except CommandFailed as error:
             raise HaopError(
                 error.message, hint=Hint("remove the cause, then complete it: haop adopt --undo", "adopt")

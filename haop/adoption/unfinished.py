@@ -15,9 +15,9 @@ _OWN = frozenset({"adopt", "adopt --undo", "doctor", "report"})
 def unfinished(project: Project) -> Iterator[Unfinished]:
     if not project.spec.application.volumes:
         return
-    from haop.adoption.record import Record  # noqa: PLC0415 - every command imports this module
+    from haop.application.adoption_record import AdoptionRecord  # noqa: PLC0415 - every command imports this module
 
-    found = Record.read(project.root)
+    found = AdoptionRecord.read(project.root)
     if found and not found.released and (finding := outdated_folder(project)):
         yield Unfinished(finding, {"report"}, may_look=False)
         return

@@ -138,7 +138,7 @@ def _shortens_retention(project: Project, running: Project | None) -> bool:
 def _origins(cluster: Cluster) -> Iterator[Path]:
     yield from cluster.runtime.origins()
     if cluster.project.spec.application.service:
-        from haop.adoption.record import Record
+        from haop.application.adoption_record import AdoptionRecord
 
-        if (adoption := Record.read(cluster.project.root)) and adoption.override:
+        if (adoption := AdoptionRecord.read(cluster.project.root)) and adoption.override:
             yield Path(adoption.override.project.folder, cluster.project.root.name)

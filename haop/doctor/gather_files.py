@@ -2,28 +2,32 @@
 
 from collections.abc import Mapping, Sequence
 
-from haop.adoption.hand_over import lines_of
-from haop.adoption.record import AdoptedVolume, Override, Record
+from haop.application import data_mounts, declared, mount_limits
+from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
+from haop.application.data_mounts import DataMount
+from haop.application.declared import Site
+from haop.application.mount_names import excluded_in, is_excluded
+from haop.application.override import Override
+from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
-from haop.follow.application import coverage, declared, limits, places, survey
-from haop.follow.application.declared import Site
-from haop.follow.application.places import Places, excluded_in, is_excluded
-from haop.follow.application.survey import Found
-from haop.follow.config import link_of
+from haop.file_sync import synced_mounts
+from haop.file_sync.synced_mounts import SyncedMounts
+from haop.follow.application import coverage
 from haop.model.finding import Gap
+from haop.peer.settings import link_of
 from haop.project import Project
 
 # The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
-_WITH_FILES = {survey.UNDECLARED, survey.ANONYMOUS, survey.SINGLE_FILE, limits.HOME}
+_WITH_FILES = {data_mounts.UNDECLARED, data_mounts.ANONYMOUS, data_mounts.SINGLE_FILE, mount_limits.HOME}
 
 
 def examine(project: Project) -> tuple[str, ...] | Gap:
     """The names of the mounts, or of their excluded parts, that no other machine has."""
     try:
-        if not (lines := lines_of(project)):
+        if not (lines := override_of(project)):
             return Gap("haop does not know the application", applies=False)
-        link, copied = link_of(project.spec), places.copied(project)
+        link, copied = link_of(project.spec), synced_mounts.active(project)
         if project.spec.follows and not copied:
             return Gap("only the source knows the application's mounts", applies=False)
         exclude = (*link.exclude, *coverage.their_exclude(project)) if link else ()
@@ -33,7 +37,7 @@ def examine(project: Project) -> tuple[str, ...] | Gap:
 
 
 def uncopied(
-    found: Sequence[Found], omitted: Mapping[str, str], copied: Places | None, exclude: Sequence[str]
+    found: Sequence[DataMount], omitted: Mapping[str, str], copied: SyncedMounts | None, exclude: Sequence[str]
 ) -> tuple[str, ...]:
     """Pure."""
     names = []
@@ -46,9 +50,9 @@ def uncopied(
     return tuple(dict.fromkeys([*names, *(name for name, why in omitted.items() if why in _WITH_FILES)]))
 
 
-def _mounts(project: Project, lines: Override) -> tuple[Sequence[Found], Mapping[str, str]]:
+def _mounts(project: Project, lines: Override) -> tuple[Sequence[DataMount], Mapping[str, str]]:
     # After a move to hosts, the record of the adoption and its volume belong to the old cluster.
-    adoption = Record.read(project.root) or Record(
+    adoption = AdoptionRecord.read(project.root) or AdoptionRecord(
         container="",
         id="",
         taken=AdoptedVolume(volume="", mount="", before="", after=""),
@@ -57,6 +61,6 @@ def _mounts(project: Project, lines: Override) -> tuple[Sequence[Found], Mapping
         override=lines,
     )
     stack, site = declared.read(lines), Site.of(lines.project)
-    containers = survey.containers_of(Containers("", None), site)
-    own = [each for each in containers if each["Labels"].get(survey.SERVICE) in stack.services]
-    return survey.find(stack, site, limits.of(project.root, project.spec, adoption), own)
+    containers = data_mounts.containers_of(Containers("", None), site)
+    own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in stack.services]
+    return data_mounts.find(stack, site, mount_limits.examine(project.root, project.spec, adoption), own)

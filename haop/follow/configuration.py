@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from haop.follow import stored
-from haop.follow.config import TABLE
+from haop.peer.settings import TABLE
 from haop.project import CONFIG, ENV, Edit, Project, env_file, pairing, toml_text
 
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself

@@ -9,7 +9,7 @@ from haop.model.server import Role
 from haop.postgres import control
 from haop.project import SALVAGE, STATE, Project, losses, pairing
 from haop.project.pairing import Divergence, Pairing, Position, Stage
-from haop.upgrade.jobs import values
+from haop.runtimes.jobs import values
 
 
 def successor(project: Project) -> Position | None:

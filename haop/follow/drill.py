@@ -16,8 +16,8 @@ from haop.model.text import size
 from haop.postgres import replication
 from haop.project import pairing
 from haop.project.audit import audited
+from haop.runtimes.jobs import StepFailed, values
 from haop.system.progress import Progress
-from haop.upgrade.jobs import StepFailed, values
 
 # Without these the copy could not replay its WAL, or read its tables.
 _SETTINGS = """

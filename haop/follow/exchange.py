@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import HaopError, Refused
-from haop.follow import channel, roles, running_promotion, stored
+from haop.follow import roles, running_promotion, stored
 from haop.follow.config import SETTINGS
 from haop.follow.servers import Node, Servers
 from haop.model import settings as session
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
+from haop.peer import channel
 from haop.postgres.connection import Login
 from haop.project import file_sync_status, pairing, planned_work, running_services
 from haop.project.file_sync_status import FilesReport, FileSyncStatus

@@ -12,13 +12,13 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback
 from haop.errors import HaopError, Refused
-from haop.follow.config import link_of
 from haop.model.config.sidecar import LINK
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
+from haop.peer.settings import link_of
 from haop.project import CONFIG, Project, locks, pairing
 from haop.project.pairing import Pairing, Stage
 from haop.project.replacement import Replacement, Task
@@ -57,7 +57,7 @@ class FollowFeature(Feature):
             cluster.runtime.resume(LINK)
             cluster.runtime.start(cluster.sidecar(LINK))
         if _copies_files(cluster):
-            from haop.follow.application import recording
+            from haop.file_sync import recording
 
             with tolerated("the places of the application's files were not updated", HaopError, OSError):
                 recording.refresh(cluster.project)
@@ -84,8 +84,8 @@ class FollowFeature(Feature):
         return ()
 
     def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
+        from haop.file_sync import supervision as of_files
         from haop.follow import supervision
-        from haop.follow.application import supervision as of_files
 
         return {self.name: supervision.supervise, "files": of_files.supervise}
 
@@ -112,9 +112,9 @@ class FollowFeature(Feature):
         if project.spec.application.service and not own.is_ended:
             yield from _of_images(cluster, own)
         if project.spec.follows and project.spec.application.shares_machine:
-            from haop.adoption.findings import findings as of_adoption
+            from haop.follow import adoption_steps
 
-            yield from (each for each in of_adoption(cluster, status) if each.code != "clients-outdated")
+            yield from adoption_steps.service_findings(cluster, status)
 
     @contextmanager
     def around_planned_stop(
@@ -140,7 +140,8 @@ class FollowFeature(Feature):
     def acknowledge_alone(self, project: Project) -> Iterable[str]:
         if not project.spec.has_link:
             return ()
-        from haop.follow.application import acknowledgement, stale_services
+        from haop.file_sync import acknowledgement
+        from haop.follow.application import stale_services
 
         return [*acknowledgement.acknowledge(project), *stale_services.acknowledge(project)]
 

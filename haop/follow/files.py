@@ -7,10 +7,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.adoption.copied_folder import Copy
 from haop.backup.config import Archive
 from haop.features import sidecar_kinds
-from haop.follow.config import TABLE
+from haop.follow.application.copied_folder import CopiedFolder
 from haop.follow.offer import Offer
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sizing import for_machine
@@ -18,6 +17,7 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
+from haop.peer.settings import TABLE
 from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, pairing, toml_text
 from haop.project.pairing import Pairing
 from haop.system import state_file
@@ -30,7 +30,7 @@ class Place:
     root: Path
     name: str
     source: Endpoint
-    copy: Copy | None  # of an adopted application's folder
+    copy: CopiedFolder | None  # of an adopted application's folder
 
 
 def specification(text: str) -> ClusterSpec:

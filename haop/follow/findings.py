@@ -6,7 +6,7 @@ The findings name no node, so that they block no switchover.
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from haop.follow.application import findings as of_files
+from haop.file_sync import findings as of_files
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
 from haop.model.hint import Hint, only_up

@@ -3,11 +3,10 @@
 import logging
 from contextlib import ExitStack
 
-from haop.adoption import passwords as of_application
 from haop.cluster import Cluster
 from haop.engines import primary_setup
 from haop.errors import ConnectionFailed
-from haop.follow import follower, passwords
+from haop.follow import adoption_steps, follower, passwords
 from haop.model.status import FULL, Unreachable
 from haop.operations.apply import apply
 from haop.postgres import settings
@@ -31,7 +30,7 @@ def promote(cluster: Cluster, *, is_lossless: bool) -> Cluster:
         settled = apply(settled, NO_PROGRESS).cluster
     if settled.project.spec.application.shares_machine:
         with tolerated("the application's password was not examined"):
-            of_application.set_new(settled)
+            adoption_steps.set_new_passwords(settled)
     return settled
 
 

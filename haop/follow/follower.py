@@ -5,9 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.adoption import renamed
-from haop.adoption.record import Record
-from haop.adoption.service import renew_on_follower
+from haop.application import database_service
 from haop.backup.config import archives
 from haop.cluster import Cluster
 from haop.cluster.feature import features
@@ -15,8 +13,8 @@ from haop.docker import helpers
 from haop.engines import primary_setup
 from haop.engines.base import Following
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
-from haop.follow import configuration, findings
-from haop.follow.application.findings import is_old
+from haop.file_sync.findings import is_old
+from haop.follow import adoption_steps, configuration, findings
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.spec import node_image
 from haop.model.service import State
@@ -46,18 +44,8 @@ def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status
         progress: reports each step.
         rebuild: replace the node's data by a new clone, once that is complete.
     """
-    cluster = _follow_rename(cluster, progress)
+    cluster = adoption_steps.apply_rename(cluster, progress)
     return _start(*prepare(cluster, progress), progress, rebuild=rebuild)
-
-
-def _follow_rename(cluster: Cluster, progress: Progress) -> Cluster:
-    project = cluster.project
-    if not ((adoption := Record.read(project.root)) and adoption.override):
-        return cluster
-    if renamed.has_moved(adoption.override, project.root):
-        for name in project.whole.spec.application.sidecars:  # a promotion would start it in the former project
-            cluster.runtime.containers(name).remove(name)
-    return renamed.follow(cluster, adoption, progress)
 
 
 def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, rebuild: bool) -> status.Assessment:
@@ -83,7 +71,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
             primary_setup.remember(project, cluster.secrets)
             data_version.remember(project)
         with tolerated("a promotion may fail to start the adopted service", HaopError, OSError):
-            renew_on_follower(cluster, progress)
+            database_service.create(cluster, progress)
         cluster.engine.save_discarded_wal()
         render.remember_programs(project.whole)
     return status.observe(cluster)

@@ -7,9 +7,10 @@ from typing import Any
 
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError
+from haop.file_sync import containers, synced_mounts
+from haop.file_sync.findings import differences
 from haop.follow import follower
-from haop.follow.application import containers, lease, places, reporting
-from haop.follow.application.findings import differences
+from haop.follow.application import lease, reporting
 from haop.follow.findings import ACCEPT_LOSS
 from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, lacking
 from haop.model.hint import Hint
@@ -59,10 +60,10 @@ class HandOver:
                 self._operator.warn(line)
 
     def _copy_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:
-        if not places.copied(self._cluster.project):
+        if not synced_mounts.active(self._cluster.project):
             return
         try:
-            state = containers.copy_now(self._cluster, self._operator, is_last=is_last)
+            state = containers.sync_now(self._cluster, self._operator, is_last=is_last)
         except HaopError as error:
             hint = f"{self._peer} keeps the files that are missing here; see there: haop status"
             if self._chosen.ends_outage or not self._is_planned:

@@ -7,7 +7,7 @@ from haop.cluster import Cluster
 from haop.model.service import Endpoint, Job
 from haop.model.settings import FOLLOWER
 from haop.project import rendering
-from haop.upgrade.jobs import RunningJob
+from haop.runtimes.jobs import RunningJob
 
 
 @contextmanager

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from haop.cluster import Cluster
 from haop.follow import jobs
 from haop.project import pairing
+from haop.runtimes.jobs import values
 from haop.system.tolerance import tolerated
-from haop.upgrade.jobs import values
 
 
 def find(cluster: Cluster) -> float | None:

@@ -17,15 +17,16 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.follow import channel, servers
-from haop.follow.application import protocol
-from haop.follow.config import PORT, RECORDS
+from haop.file_sync import protocol
+from haop.follow import servers
 from haop.follow.exchange import INTERVAL_SECONDS, Exchange
-from haop.follow.relay import CHUNK, relay
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
+from haop.peer import channel
+from haop.peer.relay import CHUNK, relay
+from haop.peer.settings import PORT, RECORDS
 from haop.project import pairing
 from haop.project.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated

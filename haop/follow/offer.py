@@ -10,21 +10,22 @@ from functools import partial
 from pathlib import Path
 
 from haop import __version__
+from haop.application.images import find as find_image
 from haop.cluster import Cluster
 from haop.docker import engine, images
 from haop.errors import NoPrimary, Refused
-from haop.follow import channel, stored
-from haop.follow.application import places, recording, sizes, survey
-from haop.follow.application.sizes import Size
-from haop.follow.application.survey import Survey
-from haop.follow.config import TABLE, link_of
+from haop.file_sync import recording, sizes, survey, synced_mounts
+from haop.file_sync.sizes import Size
+from haop.file_sync.survey import Survey
+from haop.follow import stored
 from haop.follow.feature import require_guard_service
-from haop.follow.images import find as find_image
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.operations import up
+from haop.peer import channel
+from haop.peer.settings import TABLE, link_of
 from haop.postgres import replication
 from haop.project import CONFIG, ENV, STATE, Edit, applied, pairing, toml_text, unfinished
 from haop.project.audit import audited
@@ -121,7 +122,7 @@ def describe(cluster: Cluster) -> Offer:
         awaits_divergence=bool(own and own.awaits_divergence),
         client=_client(),
         container=container["Id"],
-        application=survey.of(project),
+        application=survey.examine(project),
         files=_files(cluster),
     )
 
@@ -129,7 +130,7 @@ def describe(cluster: Cluster) -> Offer:
 def measure(cluster: Cluster, *, names: Sequence[str], exclude: Sequence[str]) -> dict[str, Size]:
     """The sizes of these places of the offer. Changes nothing."""
     project, node = cluster.project, cluster.project.spec.nodes[0].name
-    record = recording.of_source(project, survey.of(project, only_places=True), dict.fromkeys(names, False))
+    record = recording.source_record(project, survey.examine(project, only_places=True), dict.fromkeys(names, False))
     container = cluster.runtime.containers(node).inspect(node)
     return sizes.measure(record, exclude, container["Image"] if container else node_image(project.spec))
 
@@ -158,7 +159,7 @@ def admit(
     is_known, link = offer.follower_certificate == certificate, link_of(project.spec)
     peer = str(link.peer) if is_known and link and link.peer else offer.client and f"{offer.client}:{peer_port}"
     keys: dict[str, object] = {"port": port, "peer": peer} if peer else {"port": port}
-    record = None if chosen is None else recording.of_source(project, offer.application, chosen, declined)
+    record = None if chosen is None else recording.source_record(project, offer.application, chosen, declined)
     keys["files"] = True if record else None
     if not link and offer.application and offer.application.exclude:
         keys["exclude"] = [*offer.application.exclude]
@@ -172,13 +173,13 @@ def admit(
         own_certificate = channel.own_certificate(project.records)
         own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
         pairing.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
-        places.record(project.records).write(record)
+        synced_mounts.record(project.records).write(record)
         version = applied.version(project)
         try:
             up.up(linked, progress, declarations=False)
         except Refused:
             if not link and applied.version(project) == version:
-                places.record(project.records).write(None)
+                synced_mounts.record(project.records).write(None)
                 pairing.forget(project.records)
             raise
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}

@@ -8,10 +8,9 @@ import secrets
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from haop.adoption import passwords as of_application
 from haop.cluster import Cluster
 from haop.engines import primary_setup
-from haop.follow import stored
+from haop.follow import adoption_steps, stored
 from haop.model.authentication import ADMIN, ADMIN_KEY, passfile_line
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.service import State
@@ -77,7 +76,7 @@ def settle(cluster: Cluster, primary: BoundedConnection) -> Cluster:
         record(project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
     due = {role: cluster.secrets.values[key] for role, key in keys.items()}
     if project.spec.application.service:
-        of_application.after_promotion(cluster, verifiers, earlier)
+        adoption_steps.record_passwords(cluster, verifiers, earlier)
         due = {role: password for role, password in due.items() if role in own}
     if changed := roles.ensure_passwords(primary, retired_passwords.others(project, due)):
         record(project, "change passwords", ", ".join(changed))

@@ -6,20 +6,23 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
 
-from haop.adoption.hand_over import lines_of
+from haop.application import stopping
+from haop.application.override_record import override_of
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, Refused
-from haop.follow import channel, findings, follower, last_commit
-from haop.follow.application import containers, coverage, places, reporting, service_images, starting, stopping
-from haop.follow.application.findings import differences
-from haop.follow.config import link_of
+from haop.file_sync import containers, synced_mounts
+from haop.file_sync.findings import differences
+from haop.follow import findings, follower, last_commit
+from haop.follow.application import coverage, reporting, service_images, starting
 from haop.follow.findings import ACCEPT_LOSS
 from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint, State
 from haop.model.status import Reachable
 from haop.operations import desired_configuration
+from haop.peer import channel
+from haop.peer.settings import link_of
 from haop.project import Project, data_version, file_sync_status, pairing, running_services
 from haop.project.pairing import Pairing, Stage
 
@@ -98,7 +101,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
         lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
         lines.append(findings.last_commit(last_commit.find(cluster)))
         lines += _time_of_files(project, own)
-    elif project.spec.application.service and not places.copied(project):
+    elif project.spec.application.service and not synced_mounts.active(project):
         lines.append("the application's files are not copied")
     reporting.ask_source(project)
     lines += [*answer.get("warnings", ()), *_differing_files(project, own.term)]
@@ -125,7 +128,7 @@ def with_application(project: Project, chosen: Plan, *, start: bool | None, is_a
     own = pairing.read(project.records)
     assert own
     is_agreed, services, term = is_asked, chosen.services, own.term + 1
-    if not lines_of(project):
+    if not override_of(project):
         if start:
             raise Refused("only an adopted application can be started", hint="omit --start-application")
         is_agreed = False
@@ -146,7 +149,7 @@ def _application_lines(project: Project, chosen: Plan) -> Iterator[str]:
     is_hand_over = chosen.way in {Way.PLANNED, Way.FENCING}
     if not chosen.starts_application:
         if is_hand_over:
-            offer = "; or let haop do that: --start-application" if lines_of(project) else ""
+            offer = "; or let haop do that: --start-application" if override_of(project) else ""
             yield f"stop the application on {chosen.peer}, and start it here{offer}"
         return
     if is_hand_over and not chosen.stops_application:
@@ -159,7 +162,7 @@ def _application_lines(project: Project, chosen: Plan) -> Iterator[str]:
 
 
 def _image_lines(project: Project, chosen: Plan) -> Iterator[str]:
-    if not lines_of(project) or chosen.way in {Way.RESUME, Way.TAKE_BACK}:
+    if not override_of(project) or chosen.way in {Way.RESUME, Way.TAKE_BACK}:
         return
     if not running_services.of_source(project.records):
         yield f"{chosen.peer} has not reported its images: check that those on this machine are the same"

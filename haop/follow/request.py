@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop import project
+from haop.application import stopping
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.file_sync import containers, synced_mounts
 from haop.follow import divergence, follower, setup, supervision, unpairing
-from haop.follow.application import containers, places, stopping
 from haop.follow.application.setup import renew_images
 from haop.model.hint import Hint
 from haop.operations import status
@@ -127,8 +128,8 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
     if stops_application:
         _stop_application(cluster, operator)
     cluster, assessment = follower.turn_around(cluster, operator)
-    if places.copied(cluster.project):
-        containers.copy_now(cluster, operator)
+    if synced_mounts.active(cluster.project):
+        containers.sync_now(cluster, operator)
         renew_images(cluster.project, operator)
         follower.await_contact(cluster.project, lambda _contact: True)
         assessment = status.observe(cluster)
@@ -144,7 +145,7 @@ def _stops_application(plan: setup.Plan | TurnAround) -> bool:
     if not (own and own.term):  # no promotion has happened
         return False
     found = project.load(root)
-    if isinstance(plan, TurnAround) and not places.copied(found):
+    if isinstance(plan, TurnAround) and not synced_mounts.active(found):
         return False
     return own.stage is Stage.SUPERSEDED or bool(stopping.running_services(found))
 
@@ -156,7 +157,11 @@ def _stop_application(cluster: Cluster, operator: Operator) -> None:
 
 
 def _warn_of_set_aside_files(cluster: Cluster, operator: Operator) -> None:
-    if (state := file_sync_status.read(cluster.project.records)) and state.set_aside and places.copied(cluster.project):
+    if (
+        (state := file_sync_status.read(cluster.project.records))
+        and state.set_aside
+        and synced_mounts.active(cluster.project)
+    ):
         operator.warn(containers.set_aside_warning(cluster.project))
 
 

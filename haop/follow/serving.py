@@ -4,12 +4,13 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from haop.adoption import service
-from haop.adoption.hand_over import lines_of
+from haop.application import database_service, stopping
+from haop.application.override_record import override_of
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError, Refused
-from haop.follow.application import containers, places, readiness, starting, stopping
+from haop.file_sync import containers, synced_mounts
+from haop.follow.application import readiness, starting
 from haop.follow.application.service_images import summary, way_out
 from haop.follow.promotion_plan import Plan, Way
 from haop.model.health import commits_wait
@@ -34,7 +35,7 @@ class Serving:
 
     def __init__(self, project: Project, chosen: Plan, operator: Operator) -> None:
         self._project, self._chosen, self._operator = project, chosen, operator
-        self._application = starting.Application(project, chosen.services or ()) if lines_of(project) else None
+        self._application = starting.Application(project, chosen.services or ()) if override_of(project) else None
         self._was_tried = False
         self.command: str | None = None  # that the operator must type
         self.failure: HaopError | None = None
@@ -51,7 +52,7 @@ class Serving:
         Only until this cluster is the source: then its nodes may stop with that container.
         """
         with tolerated("the adopted service may not fit the Compose files", HaopError, OSError):
-            service.start(cluster, self._operator, renews=True)
+            database_service.start(cluster, self._operator, renews=True)
 
     def prepare(self, cluster: Cluster) -> None:
         """While the source still serves: do whatever need not wait for its stop."""
@@ -59,7 +60,7 @@ class Serving:
         if self._application and self._chosen.can_wait:  # in an emergency no image may delay the database
             if self._chosen.starts_application:
                 self._create(self._application)
-            elif places.copied(self._project):
+            elif synced_mounts.active(self._project):
                 self._application.get_images(self._url(), self._operator)
         with tolerated("the pooler will start later"):
             _start_poolers(Cluster.of(cluster.project.whole), self._operator)
@@ -148,7 +149,7 @@ class Serving:
 
     def _examine_passwords(self, cluster: Cluster, primary: str) -> None:
         """Its files may be older or newer than the data. A locked-out application often keeps running."""
-        lines = lines_of(self._project)
+        lines = override_of(self._project)
         assert lines
         hint = Hint(
             f"write the password that worked on {self._chosen.peer} into your application's files, and into "
@@ -177,15 +178,15 @@ def complete(cluster: Cluster, progress: Progress) -> None:
     if own and consent and consent.term == own.term:
         with tolerated("the application was not started"):
             containers.reconcile(cluster)
-            service.start(cluster, progress)
+            database_service.start(cluster, progress)
             starting.Application(project, consent.services).start(None, progress)
             starting.consent(project).write(None)
-    elif own and lines_of(project):
+    elif own and override_of(project):
         starting.Application(project, ()).record_stale()
 
 
 def _start_routes(cluster: Cluster, progress: Progress) -> None:
-    service.start(cluster, progress)
+    database_service.start(cluster, progress)
     with tolerated("the pooler does not serve yet"):
         _start_poolers(cluster, progress)
         POOLER.after_up(cluster, progress)

@@ -8,21 +8,19 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 
 from haop import __version__
-from haop.adoption import copied_folder as copies
-from haop.adoption import renamed
-from haop.adoption.record import Record
-from haop.adoption.service import renew_on_follower
+from haop.application import database_service, relocation
+from haop.application.adoption_record import AdoptionRecord
 from haop.backup.config import archives
 from haop.cluster import Cluster, adopted_volume
 from haop.docker import compose, engine, helpers, volumes
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
-from haop.follow import channel, divergence, files, findings, follower, images, new_data, stored
-from haop.follow.application import containers, places
-from haop.follow.application import plan as file_plan
+from haop.file_sync import containers, synced_mounts
+from haop.file_sync import plan as file_plan
+from haop.follow import divergence, files, findings, follower, image_transfer, new_data, stored
+from haop.follow.application import copied_folder
 from haop.follow.application import setup as application
-from haop.follow.application.setup import Wish
-from haop.follow.config import PORT, TABLE, link_of
+from haop.follow.application.setup import SyncOptions
 from haop.follow.feature import require_guard_service
 from haop.follow.files import Place
 from haop.follow.offer import Admission, Offer, stamp
@@ -36,6 +34,8 @@ from haop.model.service import Endpoint
 from haop.model.text import size
 from haop.operations import desired_configuration, placement, status
 from haop.operations.apply import apply
+from haop.peer import channel
+from haop.peer.settings import PORT, TABLE, link_of
 from haop.project import (
     CONFIG,
     ENV,
@@ -72,12 +72,12 @@ class Plan:
     text: str  # of haop.toml
     is_new: bool  # else the folder has a follower, or a superseded cluster
     keys: Mapping[str, object]  # that it sets under [follow]
-    application: file_plan.Plan | None = None
+    application: file_plan.SyncPlan | None = None
     lines: tuple[str, ...] = ()
     deletes_data: bool = False  # of another database than the source's, although that was not upgraded
 
 
-def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress) -> Plan:
+def plan(url: str, start: Path, port: int | None, wish: SyncOptions, progress: Progress) -> Plan:
     """Ask the source, and examine this machine; changes nothing.
 
     Raises:
@@ -97,7 +97,7 @@ def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress
         message = f"this machine has the architecture {ours}, but the data of {remote.host} are of {offer.architecture}"
         raise Refused(message, hint="choose a machine with the same architecture")
     spec, source = files.specification(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
-    original = Record.parse(offer.files.get(f"{STATE}/adopt.json"))
+    original = AdoptionRecord.parse(offer.files.get(f"{STATE}/adopt.json"))
     root = _folder(start.resolve(), spec, original)
     location.require_trusted_place(root)
     if _is_new(root, offer, spec):
@@ -105,7 +105,7 @@ def plan(url: str, start: Path, port: int | None, wish: Wish, progress: Progress
         adoption = made.place.copy.record if made.place.copy else None
     else:
         made, is_clone = _repetition(remote, offer, root, source, wish)
-        adoption = Record.read(root)
+        adoption = AdoptionRecord.read(root)
     spec = files.specification(made.text)
     with engine.translate_errors("ask Docker for its folder"):
         docker_root = docker.client.info()["DockerRootDir"]
@@ -126,7 +126,7 @@ def write_project(chosen: Plan, progress: Progress) -> None:
     """Get the image, and write the files of a new follower."""
     own = Pairing(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
     if chosen.is_new:
-        image = images.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
+        image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         files.write(chosen.offer, chosen.place, files.with_image(chosen.text, image), own)
         base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
         stored.write(chosen.place.root / STATE, pairing.BASE, base)
@@ -151,7 +151,7 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, st
             _copy_for_nodes(cluster, chosen, progress)
             _prepare_promotion(Cluster.of(cluster.project.whole), progress)
         _pair(cluster, chosen, progress)
-        image = images.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
+        image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         if new_data.is_needed(cluster, chosen.offer):
             pairing.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
             cluster = new_data.replace_data(cluster.in_its_role(), chosen.offer, image, progress)
@@ -159,24 +159,27 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, st
             cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
         cluster, assessment = follower.turn_around(cluster, progress)
         if chosen.application:  # last: the database is protected, however long this takes
-            application.copy(cluster, chosen.application, progress)
-            renew_on_follower(cluster, progress)
+            application.first_sync(cluster, chosen.application, progress)
+            database_service.create(cluster, progress)
             application.renew_images(cluster.project, progress, chosen.application)
             follower.await_contact(cluster.project, lambda _contact: True)
             assessment = status.observe(cluster)
     return cluster, assessment
 
 
-def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: Wish) -> Plan:
-    spec, original = files.specification(offer.files[CONFIG]), Record.parse(offer.files.get(f"{STATE}/adopt.json"))
+def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: SyncOptions) -> Plan:
+    spec, original = (
+        files.specification(offer.files[CONFIG]),
+        AdoptionRecord.parse(offer.files.get(f"{STATE}/adopt.json")),
+    )
     name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
     if name in applied_volume.clusters():
         raise Refused(f"this machine has a cluster {name} already", hint="run the command in its folder")
     survey, copy = application.wanted(wish, offer, link_of(spec), is_new=True), None
     if original and survey:
-        copy = application.expected_copy(original, survey, root, name)
+        copy = application.expected_folder(original, survey, root, name)
     elif original and original.override and original.done:
-        copy = copies.plan(original, root.parent, root.name)
+        copy = copied_folder.plan(original, root.parent, root.name)
     place, keys = (
         Place(root=root, name=name, source=source, copy=copy),
         _keys(source, wish.exclude, has_files=bool(survey)),
@@ -188,13 +191,13 @@ def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wi
     return Plan(remote=remote, offer=offer, place=place, text=text, is_new=True, keys=keys)
 
 
-def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: Wish) -> tuple[Plan, bool]:
+def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: SyncOptions) -> tuple[Plan, bool]:
     """The plan for a folder that has a cluster, and whether that is cloned again."""
     project = load(root)
     if not desired_configuration.problem(project):
         project = desired_configuration.read(project).project
-    adoption = Record.read(root) if project.spec.follows else None
-    if adoption and adoption.override and renamed.has_moved(adoption.override, root):
+    adoption = AdoptionRecord.read(root) if project.spec.follows else None
+    if adoption and adoption.override and relocation.has_moved(adoption.override, root):
         raise Refused(f"the application's folder is no longer {adoption.override.project.folder}", hint=only_up())
     link = link_of(project.spec)
     survey = application.wanted(wish, offer, link, is_new=False)
@@ -217,7 +220,7 @@ def _keys(source: Endpoint, exclude: tuple[str, ...], *, has_files: bool) -> dic
     return {"peer": str(source), "files": has_files or None, "exclude": [*dict.fromkeys(exclude)] or None}
 
 
-def _folder(start: Path, spec: ClusterSpec, original: Record | None) -> Path:
+def _folder(start: Path, spec: ClusterSpec, original: AdoptionRecord | None) -> Path:
     """That of haop's project: an adopted application has it as a sub-folder."""
     if (start / CONFIG).exists():
         return start
@@ -326,7 +329,7 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
 
 def _lines_of_files(chosen: Plan) -> Iterator[str]:
     if chosen.application:
-        yield from file_plan.lines(chosen.application)
+        yield from file_plan.describe(chosen.application)
         return
     place, spec = chosen.place, files.specification(chosen.text)
     if (theirs := link_of(files.specification(chosen.offer.files[CONFIG]))) and theirs.files:
@@ -348,12 +351,12 @@ def _copy_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         with progress.step(f"build {image['image']}") as report:
             compose.build(image["image"], guard.image_folder(), image["arguments"], report)
     _pair(cluster, chosen, progress)
-    application.copy(cluster, chosen.application, progress)
+    application.first_sync(cluster, chosen.application, progress)
     _end_copy(cluster)  # until the records, which its container mounts, have moved to the home
 
 
 def _end_copy(cluster: Cluster) -> None:
-    places.record(cluster.project.records).write(None)
+    synced_mounts.record(cluster.project.records).write(None)
     containers.reconcile(cluster)
 
 

@@ -10,11 +10,12 @@ from contextlib import closing, suppress
 from dataclasses import asdict, replace
 from typing import Any
 
+from haop.application import stopping
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
-from haop.follow import announcement, channel, configuration, divergence, passwords
-from haop.follow.application import reporting, stopping
+from haop.follow import announcement, configuration, divergence, passwords
+from haop.follow.application import reporting
 from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
 from haop.follow.link import GUARD_SOCKET
@@ -22,6 +23,7 @@ from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Reachable
+from haop.peer import channel
 from haop.postgres import control
 from haop.project import guard_hold, locks, pairing, unfinished
 from haop.project.audit import audited, record

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from haop.follow.config import link_of
 from haop.model.finding import Finding, Severity
+from haop.peer.settings import link_of
 from haop.project import Project, locks, pairing
 from haop.project.pairing import Stage
 from haop.project.unfinished import Unfinished, in_progress, interrupted

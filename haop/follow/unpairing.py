@@ -7,13 +7,13 @@ from functools import partial
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.follow import channel
-from haop.follow.application import containers, places
-from haop.follow.config import TABLE, link_of
+from haop.file_sync import containers, synced_mounts
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
 from haop.operations import up
+from haop.peer import channel
+from haop.peer.settings import TABLE, link_of
 from haop.postgres import replication
 from haop.project import CONFIG, Edit, Project, config_file, pairing, toml_text
 from haop.project.audit import audited
@@ -74,7 +74,7 @@ def after_deletion(project: Project) -> None:
 
 def _forget(project: Project) -> None:
     config_file.save_edits(replace(project, edits=(_WITHOUT_TABLE,)))
-    places.record(project.records).write(None)
+    synced_mounts.record(project.records).write(None)
     pairing.forget(project.records)
 
 

@@ -2,12 +2,11 @@
 
 from pathlib import Path
 
-from haop.adoption import hand_over as service
 from haop.cluster import Cluster
 from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import VOTER
 from haop.model.service import Endpoint
-from haop.move import image
+from haop.move import adopted_service, image
 from haop.move.stage import Stage, stage_of
 from haop.project import moved
 
@@ -23,7 +22,7 @@ def require_possible(old: Cluster, new: Cluster) -> None:
     require_destination(old, new.project.root)
     if stage_of(old.project, new.project) in {Stage.STOPPING, Stage.DEPARTED}:
         return
-    service.require_followed(old.project)
+    adopted_service.require_same_folder(old.project)
     require_target(new, old.runtime.endpoint(primary_of(old)))
     if hosts := new.project.spec.hosts:
         for host in hosts.machines:

@@ -6,7 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import gitignore
+from haop.application import gitignore
 from haop.backup.config import Archive, Offsite
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY

@@ -9,13 +9,12 @@ from dataclasses import dataclass, replace
 from functools import partial, reduce
 from pathlib import Path
 
-from haop.adoption import hand_over as service
 from haop.backup.config import Archive
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import Refused
 from haop.model.config.endpoint import TABLE as ENDPOINT
-from haop.move import configuration, image, services
+from haop.move import adopted_service, configuration, image, services
 from haop.move.checks import primary_of, require_destination
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, require_room, write_project
@@ -65,7 +64,7 @@ def _open(old: Cluster, folder: Path, options: InitOptions, *, written_to: Path)
         raise Refused("that is the application's folder", hint="name a new folder inside it: haop move on-hosts")
     if follower := pairing.follower_of(old.project.records):
         raise Refused(f"{follower} follows this cluster, and could not follow several hosts", hint="haop follow --stop")
-    service.require_lines(old.project)
+    adopted_service.require_override(old.project)
     if not old.runtime.tls:
         raise Refused("the servers have no TLS: hosts refuse to replicate from them", hint="move the data with pg_dump")
     require_destination(old, folder)

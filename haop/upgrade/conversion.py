@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from haop.cluster import Cluster
 from haop.model import settings as session
 from haop.postgres.connection import query
+from haop.runtimes.jobs import RunningJob, values
 from haop.system.tolerance import tolerated
 from haop.upgrade import jobs
 from haop.upgrade.databases import Offer, Source
@@ -28,7 +29,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Conversion:
-    """The steps on the primary's disk, in their order. Each raises the errors of `jobs.RunningJob.until`."""
+    """The steps on the primary's disk, in their order. Each raises the errors of `RunningJob.until`."""
 
     old: Cluster
     new: Cluster
@@ -43,13 +44,13 @@ class Conversion:
         environment = {**self._environment, "HAOP_QUERY": self.source.programs_query}
         options = self.source.initdb_options(self.target.ctype)
         lines = jobs.run(self.new, self.node, "prepare", self._method, *options, environment=environment)
-        return Offer.parse(self.source, jobs.values(lines, "answer")[-1])
+        return Offer.parse(self.source, values(lines, "answer")[-1])
 
-    def clone(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[jobs.RunningJob]:
+    def clone(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[RunningJob]:
         """Says "following" if it is final; then "cloned"."""
         return self._started(self.old, "clone", say, final=final)
 
-    def convert(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[jobs.RunningJob]:
+    def convert(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[RunningJob]:
         """Says "waiting"; then, after the clone's "cloned", "converted". A dump says "restored" before."""
         return self._started(self.new, "convert", say, final=final)
 
@@ -60,7 +61,7 @@ class Conversion:
 
     def _started(
         self, cluster: Cluster, step: str, say: Callable[[str], None], *, final: bool
-    ) -> AbstractContextManager[jobs.RunningJob]:
+    ) -> AbstractContextManager[RunningJob]:
         arguments = (step, self._method, *(["final"] if final else []))
         return jobs.started(cluster, self.node, *arguments, environment=self._environment, say=say)
 

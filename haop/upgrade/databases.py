@@ -1,26 +1,17 @@
 """The SQL of an upgrade: what the primary has before, and what each database needs afterwards."""
 
 import json
-import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import psycopg
 
-from haop.agent import maintenance
-from haop.cluster import Cluster
-from haop.engines.nodes import observe_after_stall
-from haop.errors import ConnectionFailed, NoPrimary, Refused
-from haop.model.service import Endpoint
+from haop.cluster import Cluster, sessions
+from haop.errors import ConnectionFailed
 from haop.model.settings import OF_RESULTS
-from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
+from haop.postgres.connection import BoundedConnection, query, reason
 
-_NAMED_TABLES = 5
-_UNKNOWN_ROWS = "the number of changed rows is unknown"
-_LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
 _UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
-_OPEN_DATABASES = "SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
 _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}
 
 
@@ -121,44 +112,16 @@ def examine(cluster: Cluster) -> Source:
     extensions: dict[tuple[str, str], list[str]] = {}
     collations: list[Collation] = []
     unlogged: list[str] = []
-    for database, link in each_database(cluster):
+    for database, link in sessions.each_database(cluster):
         for name, version in link.execute("SELECT extname::text, extversion FROM pg_extension"):
             extensions.setdefault((name, version), []).append(database)
         collations += [Collation(database, *row) for row in link.execute(query("upgrade/collations"))]
         unlogged += [f"{name} of {database}" for (name,) in link.execute(_UNLOGGED)]
-    with primary(cluster) as link:
+    with sessions.on_primary(cluster) as link:
         cursor = link.execute(query("upgrade/cluster"), [[*OF_RESULTS]])
         values = dict(zip((column.name for column in cursor.description or ()), cursor.fetchall()[0], strict=True))
     values["settings"] = OF_RESULTS | values["settings"]
     return Source(**values, extensions=extensions, collations=collations, unlogged=unlogged)
-
-
-def primary(cluster: Cluster, database: str = maintenance.DATABASE) -> AbstractContextManager[BoundedConnection]:
-    """A superuser's session on the primary.
-
-    Raises:
-        NoPrimary: there is none.
-    """
-    login = replace(cluster.accounts.admin, database=database)
-    return connected(_primary_endpoint(cluster), login, answer_seconds=_LONG_SECONDS)
-
-
-def _primary_endpoint(cluster: Cluster) -> Endpoint:
-    if not (node := observe_after_stall(cluster.engine.observe).primary):
-        raise NoPrimary("no primary", hint="haop status")
-    return node.endpoint
-
-
-def session(cluster: Cluster, login: Login) -> AbstractContextManager[BoundedConnection]:
-    """A session on the primary that can read any name. A statement with such a name needs `run`."""
-    return _session_at(_primary_endpoint(cluster), login)
-
-
-@contextmanager
-def _session_at(endpoint: Endpoint, login: Login) -> Iterator[BoundedConnection]:
-    with connected(endpoint, login, answer_seconds=_LONG_SECONDS) as link:
-        link.accept_any_bytes()
-        yield link
 
 
 def run(link: BoundedConnection, statement: str) -> list[tuple[object, ...]]:
@@ -167,37 +130,13 @@ def run(link: BoundedConnection, statement: str) -> list[tuple[object, ...]]:
     return cursor.fetchall() if cursor.rownumber is not None else []
 
 
-def names(cluster: Cluster) -> list[str]:
-    """The databases that allow connections.
-
-    Raises:
-        Refused: the name of one is not UTF-8, so that haop cannot connect to it.
-    """
-    return _names_at(_primary_endpoint(cluster), cluster.accounts.admin)
-
-
-def _names_at(endpoint: Endpoint, admin: Login) -> list[str]:
-    with _session_at(endpoint, admin) as link:
-        found = [name for (name,) in link.execute(_OPEN_DATABASES)]
-    if odd := [name for name in found if re.search("[\udc80-\udcff]", name)]:
-        raise Refused(f"the name of the database {odd[0]!a} is not UTF-8", hint="ALTER DATABASE ... RENAME TO ...")
-    return found
-
-
-def each_database(cluster: Cluster) -> Iterator[tuple[str, BoundedConnection]]:
-    endpoint, admin = _primary_endpoint(cluster), cluster.accounts.admin
-    for name in _names_at(endpoint, admin):
-        with _session_at(endpoint, replace(admin, database=name)) as link:
-            yield name, link
-
-
 def execute(cluster: Cluster, database: str, *statements: str) -> None:
     """Run statements whose commits wait for no standby: there may be none yet.
 
     Raises:
         ConnectionFailed: with the server's error.
     """
-    with session(cluster, replace(cluster.accounts.admin, database=database)) as link:
+    with sessions.with_login(cluster, replace(cluster.accounts.admin, database=database)) as link:
         for statement in ("SET synchronous_commit = local", *statements):
             run(link, statement)
 
@@ -208,7 +147,7 @@ def analyse(cluster: Cluster, say: Callable[[str], None], *, rough: bool = False
     Rough ones take the same time for any size, and replace none that pg_upgrade has carried over.
     """
     warnings = []
-    for name, link in each_database(cluster):
+    for name, link in sessions.each_database(cluster):
         say(name)
         link.execute("SET synchronous_commit = local")  # there may be no standby yet
         if rough:
@@ -227,7 +166,7 @@ def update_extensions(cluster: Cluster, *, agreed: bool) -> list[str]:
     """Update the extensions that have a newer version. Returns a warning for each that was not updated."""
     due = [
         (name, *row)
-        for name, link in each_database(cluster)
+        for name, link in sessions.each_database(cluster)
         for row in link.execute(query("upgrade/extension_updates"))
     ]
     warnings = []
@@ -241,31 +180,3 @@ def update_extensions(cluster: Cluster, *, agreed: bool) -> list[str]:
             why = error.message
         warnings.append(f"the extension {extension} of the database {database} is not updated; {why}")
     return warnings
-
-
-def counters(cluster: Cluster) -> str:
-    """Identifies the primary's counters of rows: a promotion, a crash and pg_stat_reset() each begin new ones."""
-    with primary(cluster) as link:
-        return str(link.execute(query("upgrade/counters")).fetchall()[0][0])
-
-
-def written_rows(cluster: Cluster, since: str) -> str:
-    """A clause that names the tables with the most changed rows since `counters` returned that text.
-
-    The counters miss open sessions, TRUNCATE and dropped tables, so they never prove that nothing was written.
-    """
-    try:
-        if counters(cluster) != since:
-            return _UNKNOWN_ROWS
-        found = [
-            (rows, f"{rows} in {table} of {name}")
-            for name, link in each_database(cluster)
-            for table, rows in link.execute(query("upgrade/written"))
-        ]
-    except (NoPrimary, ConnectionFailed):
-        return _UNKNOWN_ROWS
-    if not found:
-        return _UNKNOWN_ROWS
-    named = ", ".join(text for _, text in sorted(found, key=lambda pair: -pair[0])[:_NAMED_TABLES])
-    more = f", and others in {len(found) - _NAMED_TABLES} tables" if len(found) > _NAMED_TABLES else ""
-    return f"the primary has counted at least these changed rows: {named}{more}"

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from haop.backup.repository import local_time
-from haop.cluster import Cluster
+from haop.cluster import Cluster, row_counters, sessions
 from haop.cluster.feature import features, planned_stop, prepare_replacement, stop_features
 from haop.engines.base import Upgradable
 from haop.errors import HaopError, Refused
@@ -131,7 +131,7 @@ def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
     with ExitStack() as running:
         with progress.step(f"clone {node}; the cluster serves") as say:
             conversion.prepare()
-            with databases.primary(old) as link:  # the slot ends with the session, also if haop is killed
+            with sessions.on_primary(old) as link:  # the slot ends with the session, also if haop is killed
                 link.execute("SELECT pg_create_physical_replication_slot(%s, true, true)", [CLONE])
                 clone = running.enter_context(conversion.clone(say, final=True))
                 clone.until("following")
@@ -176,7 +176,7 @@ def _exclude_others(cluster: Cluster, progress: Progress) -> None:
 
 def _catch_up(cluster: Cluster, node: str) -> None:
     """Write a checkpoint, which makes the shutdown quick, and wait until the clone has replayed it."""
-    with databases.primary(cluster) as link:
+    with sessions.on_primary(cluster) as link:
         if Endpoint(link.info.host, link.info.port) != cluster.runtime.endpoint(node):
             raise HaopError("the primary has changed meanwhile")
         link.execute("CHECKPOINT")
@@ -226,7 +226,7 @@ def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
     replacement.begin(new.project, "upgrade", is_other_cluster=True, statistics=True)
     if begun.phase is Phase.STARTING:
         with tolerated("a way back cannot count the writes that it loses"):
-            begun = replace(begun, counters=databases.counters(new))
+            begun = replace(begun, counters=row_counters.identity(new))
         record.write(new.project, begun, Phase.SERVING)
         # The clones may take hours, in which the planner would have to guess.
         with tolerated("the planner has no statistics yet"), progress.step("make rough statistics") as say:
@@ -252,7 +252,7 @@ def loss(cluster: Cluster, begun: Record) -> str | None:
     since = f"every write since {local_time(datetime.fromisoformat(begun.started_at))}"
     if begun.phase is Phase.RETURNING:
         return since
-    return f"{since}; {databases.written_rows(cluster, begun.counters)}"
+    return f"{since}; {row_counters.written_rows(cluster, begun.counters)}"
 
 
 def go_back(project: Project, begun: Record, progress: Progress, lost: str | None = None) -> Result:

@@ -6,7 +6,7 @@ The plan comes from what the nodes run and from the collation versions in the ca
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from haop.cluster import Cluster, command_lock
+from haop.cluster import Cluster, command_lock, sessions
 from haop.docker import base_image
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
@@ -16,11 +16,11 @@ from haop.operations import desired_configuration, render, restart, status, swit
 from haop.postgres.connection import connected
 from haop.project import config_file, pairing
 from haop.project.audit import audited
+from haop.runtimes.jobs import StepFailed
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Collation, Offer
-from haop.upgrade.jobs import StepFailed
 from haop.upgrade.record import Programs
 from haop.upgrade.rehearsal import whole_primary
 
@@ -152,7 +152,7 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
             choice = _choose_image(cluster, new, primary, progress, may_pull=pending is None)
         jobs.get_programs(choice.tried, progress)
     new, image, base = choice.new, choice.image, choice.base
-    names = databases.names(cluster)
+    names = sessions.database_names(cluster)
     uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
     offer = _examine(cluster, choice.tried, primary, progress)
     there = {(each.provider, each.locale): found for each, found in offer.changed_collations}

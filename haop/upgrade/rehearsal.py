@@ -16,13 +16,13 @@ from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
 from haop.operations import render, up
 from haop.project import guard_hold, intent
+from haop.runtimes.jobs import RestoreFailed, StepFailed, values
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, databases, jobs, record, stored_results
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Offer, Source
-from haop.upgrade.jobs import RestoreFailed, StepFailed
 from haop.upgrade.stored_results import Dependent
 
 # What a rehearsal lacks: the stop of the old primary and the start of the new one.
@@ -215,7 +215,7 @@ def _timed(conversion: Conversion, progress: Progress) -> tuple[float, float, li
             convert_seconds = SYSTEM_CLOCK.monotonic() - begun
             if conversion.target.by_dump:
                 clone.until()  # or its failure would be awaited for ever
-            return clone_seconds, convert_seconds, jobs.values(convert.until(), "differs")
+            return clone_seconds, convert_seconds, values(convert.until(), "differs")
 
 
 def _require_convertible(old: Cluster, new: Cluster, source: Source, target: Target) -> None:

@@ -6,7 +6,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from haop.cluster import Cluster
+from haop.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed
 from haop.model.finding import Gap
 from haop.model.versions import TEXT_SEARCH, VERSIONS, Change
@@ -56,7 +56,7 @@ def dependents(cluster: Cluster, version: int, *, has_other_ctype: bool = False)
     changes += [TEXT_SEARCH] if has_other_ctype else []
     found: dict[tuple[str, str, str], Dependent] = {}
     if changes:
-        for database, link in databases.each_database(cluster):
+        for database, link in sessions.each_database(cluster):
             for each in _in_database(database, link, changes, knows_unicode=VERSIONS[old].builtin_locale):
                 found.setdefault((database, each.kind, each.name), each)
     return [*found.values()]
@@ -80,7 +80,7 @@ def computed_again(cluster: Cluster) -> list[str]:
     """What the restore of a dump computes, besides indexes."""
     return [
         f"{title} of the database {database}"
-        for database, link in databases.each_database(cluster)
+        for database, link in sessions.each_database(cluster)
         for (title,) in link.execute(query("upgrade/computed"))
     ]
 
@@ -93,13 +93,13 @@ def stale(cluster: Cluster) -> dict[str, str | Gap]:
     found: dict[str, str | Gap] = {}
     if cluster.project.spec.postgres < _FIRST_CHANGE:
         return found
-    for database, link in databases.each_database(cluster):
+    for database, link in sessions.each_database(cluster):
         for title, remedy, statement in link.execute(query("upgrade/searches")).fetchall():
             name, login = f"{title} of the database {database}", replace(cluster.accounts.reader, database=database)
             if isinstance(found.get(name), str):
                 continue
             try:
-                with databases.session(cluster, login) as reader:
+                with sessions.with_login(cluster, login) as reader:
                     reader.execute(_BY_INDEX)
                     if databases.run(reader, statement) == [(True,)]:
                         found[name] = remedy

@@ -14,7 +14,7 @@ import pytest
 from psycopg import conninfo
 
 from haop.adoption import container as foreign
-from haop.adoption import record
+from haop.adoption import facts
 from haop.cluster import Cluster
 from haop.project import load
 from haop.system.waiting import wait_until
@@ -246,7 +246,7 @@ def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: 
         (data / "18" / "haop" / "standby.signal").unlink()
         assert_down_keeps_data(haop, project, name, str(data))
         assert (data / "18" / "haop" / "PG_VERSION").read_text().strip() == "18"
-        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [record.NOTE]
+        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [facts.NOTE]
 
 
 def test_adopt_keeps_a_logical_slot_that_is_being_read(haop: Haop, folder: Path) -> None:

@@ -6,7 +6,7 @@ import subprocess
 
 import psycopg
 
-from haop.adoption import application
+from haop.application import compose_project
 from haop.project import load, toml_text
 from haop.system.programs import run
 from tests import support
@@ -118,7 +118,7 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
             raise KeyboardInterrupt
 
         with monkeypatch.context() as patch:
-            patch.setattr(application, "start", interrupted)
+            patch.setattr(compose_project, "start", interrupted)
             failed = stack.adopt(haop, "--passfile", str(folder / "passwords"))
         assert (failed.code, "run the same command again" in failed.err) == (130, True), failed
         assert (done := haop("adopt", "db", "--yes")).code == 0, done
@@ -150,7 +150,7 @@ def test_adopt_with_built_image_override_quoted_names_and_md5(haop, folder, monk
         assert (done := haop("check")).code == 0, done
 
         with monkeypatch.context() as patch:
-            patch.setattr(application, "start", lambda *_: run(("false",)))
+            patch.setattr(compose_project, "start", lambda *_: run(("false",)))
             assert haop("adopt", "--undo", "--yes").code == 1
         assert ((done := haop("up")).code, "haop adopt --undo" in done.err) == (2, True), done
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done

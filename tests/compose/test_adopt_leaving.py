@@ -6,7 +6,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from haop.adoption.record import NOTE
+from haop.adoption.facts import NOTE
 from haop.system.waiting import wait_until
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, try_docker

@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from haop.adoption import override, start
-from haop.adoption.record import ComposeProject, Override
+from haop.adoption import override_placement, override_setup
+from haop.application import override_file, start_command, without_override
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, written
 
 FILES = {
@@ -36,7 +38,7 @@ def test_lines_go_where_most_starts_read_them(tmp_path, started, script, *, file
     files = [str(tmp_path / name) for name in started.split()]
     project = ComposeProject(name="shop", folder=str(tmp_path), files=files)
     lines = Override(project=project, service="db", file="", copy=None, text="# haop\nservices:\n")
-    chosen = start.choose(lines, project, "shop_data", tmp_path / "shop-ha", may_create=True)
+    chosen = override_placement.choose(lines, project, "shop_data", tmp_path / "shop-ha", may_create=True)
     assert (Path(chosen.lines.file).name, chosen.command) == (file, f"docker compose {options}up --detach")
     assert bool(chosen.remarks) == is_remarked
     assert ("---" in chosen.lines.text) == bool(chosen.lines.copy) == (file in FILES)
@@ -46,8 +48,8 @@ def test_a_repair_replaces_lines_that_extend_a_lost_file(tmp_path):
     (tmp_path / "compose.yaml").write_text(FILES["compose.yaml"])
     old = written(tmp_path, ON_ONE_MACHINE_BY_0_3)
     old = replace(old, project=replace(old.project, files=[str(tmp_path / "compose.yaml"), old.file]))
-    override.move(old, replace(old, text=rendered()), "app_data")
-    assert override.written(old) == rendered()
+    override_setup.move(old, replace(old, text=rendered()), "app_data")
+    assert override_file.read(old) == rendered()
 
 
 @pytest.mark.parametrize("is_in_shell", [False, True])
@@ -58,5 +60,7 @@ def test_a_copy_of_the_folder_is_read_with_the_files_of_compose_file(tmp_path, m
         monkeypatch.setenv("COMPOSE_FILE", named)
     else:
         (tmp_path / ".env").write_text(f"COMPOSE_FILE={named}\n")
-    lines = replace(lines, project=replace(lines.project, files=start.files_with(Path(lines.file), tmp_path)))
-    assert override.service_without_lines(lines, tmp_path)["image"] == "postgres"
+    lines = replace(
+        lines, project=replace(lines.project, files=start_command.files_including(Path(lines.file), tmp_path))
+    )
+    assert without_override.service(lines, tmp_path)["image"] == "postgres"

@@ -8,11 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from haop.application import stopping
 from haop.docker import other_project
 from haop.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan
-from haop.follow.application import lease, starting, stopping
+from haop.follow.application import lease, starting
 from haop.follow.promotion_plan import Plan, Way
 from haop.project import pairing
 from haop.project.pairing import Pairing, Stage
@@ -74,7 +75,7 @@ def docker(monkeypatch):
 @pytest.fixture
 def project(tmp_path, monkeypatch, docker):
     for module in (starting, stopping, promotion_plan):
-        monkeypatch.setattr(module, "lines_of", lambda _project: LINES)
+        monkeypatch.setattr(module, "override_of", lambda _project: LINES)
     monkeypatch.setattr(lease.locks, "command", lambda _project: None)
     pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="first", term=4))
     return SimpleNamespace(records=tmp_path, spec=haop_toml(), whole=SimpleNamespace(spec=haop_toml()))
@@ -190,7 +191,7 @@ def test_only_a_job_may_have_ended():
 def test_printed_command_starts_what_ran(project, docker, monkeypatch, *, ran, health, ending):
     docker.found["db"] = container("db", health=health)
     monkeypatch.setattr(starting, "compose_command", lambda _lines: "docker compose up")
-    monkeypatch.setattr(starting.override, "is_written", lambda _lines: True)
-    monkeypatch.setattr(starting.application, "service_names", lambda _project: ["db", "job", "web"])
-    monkeypatch.setattr(starting.application, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
+    monkeypatch.setattr(starting.override_file, "is_written", lambda _lines: True)
+    monkeypatch.setattr(starting.compose_project, "service_names", lambda _project: ["db", "job", "web"])
+    monkeypatch.setattr(starting.compose_project, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
     assert starting.Application(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"

@@ -7,18 +7,20 @@ from contextlib import closing
 
 import pytest
 
+from haop.application.data_mounts import DataMount
+from haop.application.declared import DeclaredMount
 from haop.cluster import Cluster
-from haop.follow.application import containers, places, private_parents, readiness
-from haop.follow.application.declared import Mount
-from haop.follow.application.places import Place, Places
-from haop.follow.application.survey import Found, Survey
+from haop.file_sync import containers, private_parents, synced_mounts
+from haop.file_sync.survey import Survey
+from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
+from haop.follow.application import readiness
 from haop.project import file_sync_status, find, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
 from tests.conftest import require_compose
-from tests.follow.folders import rights
+from tests.file_sync.folders import rights
 from tests.follow.pair import ssh_to_here
 from tests.journeys.owner import Shell
 
@@ -74,7 +76,7 @@ def remove_all(name, listing, removal):
 
 
 def copied(machine):
-    record = places.copied(load(find(machine.folder)))
+    record = synced_mounts.active(load(find(machine.folder)))
     return record and {each.name: each.location for each in record.places}
 
 
@@ -114,7 +116,7 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     wait_until(lambda: str(former) in str(file_sync_status.read(records).problem), deadline=60, waiting_for="the guard")
     assert not (former / "compose.yaml").exists()
     second.haop("up")
-    containers.copy_now(Cluster.of(load(find(second.folder))), NO_PROGRESS)
+    containers.sync_now(Cluster.of(load(find(second.folder))), NO_PROGRESS)
     assert (copied(second)["."], copied(second)["uploads"]) == (str(second.folder), f"new{project}_uploads")
     assert second.run("docker", "compose", "ps", "--all", "--quiet", "db")
 
@@ -140,7 +142,7 @@ def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application
 
     (second.folder / "web.env").write_text("URL=postgres://app:retired@db/app")
     cluster = Cluster.of(load(find(second.folder)))
-    containers.copy_now(cluster, NO_PROGRESS)
+    containers.sync_now(cluster, NO_PROGRESS)
     assert "./web.env" in second.haop("promote", "--dry-run")
     wait_until(lambda: "./web.env" in first.haop("status"), deadline=30, waiting_for="the follower's report")
     assert "password that web has in URL" in second.haop("drill", "follower", code=3)
@@ -187,7 +189,7 @@ def test_a_deployment_and_a_mass_deletion_are_reported_until_the_operator_acts(m
 
     for machine in (first, second):
         in_web(first, "cd /uploads; touch -d 2020-01-01 $(seq 200)")
-        containers.copy_now(cluster, NO_PROGRESS)
+        containers.sync_now(cluster, NO_PROGRESS)
         in_web(first, "rm /uploads/[0-9]*")
         assert "200 of uploads" in machine.await_finding("files-deletion-held")["hint"]
         assert in_web(second, "ls /uploads | wc -l") == "201"
@@ -208,12 +210,12 @@ def test_a_deployment_and_a_mass_deletion_are_reported_until_the_operator_acts(m
 
 def test_the_missing_parent_of_a_private_folder_is_created_closed(folder):
     require_compose()
-    chosen = [Place(name=name, location=f"{folder}/{name}") for name in ("closed/media", "open/media", "media")]
-    mounts = [Mount(service="web", target="/", source=each.name) for each in chosen]
+    chosen = [SyncedMount(name=name, location=f"{folder}/{name}") for name in ("closed/media", "open/media", "media")]
+    mounts = [DeclaredMount(service="web", target="/", source=each.name) for each in chosen]
     found = Survey(
-        places=[Found(mount=each, location="", leads_to="", is_private="open" not in each.name) for each in mounts]
+        places=[DataMount(mount=each, location="", leads_to="", is_private="open" not in each.name) for each in mounts]
     )
-    record = Places(places=chosen, user=1234, group=1234, private=())
+    record = SyncedMounts(places=chosen, user=1234, group=1234, private=())
     private_parents.create(found, record, "postgres:18")
     assert {each.name: rights(each) for each in folder.iterdir()} == {"closed": (1234, 1234, 0o700)}
     assert private_parents.exposed(found, record) == chosen[2:]

@@ -31,9 +31,9 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
         return Mock(failure=None)
 
     full, operator = HaopError("not all files were copied"), MagicMock()
-    monkeypatch.setattr(hand_over.places, "copied", bool)
+    monkeypatch.setattr(hand_over.synced_mounts, "active", bool)
     monkeypatch.setattr(
-        hand_over.containers, "copy_now", Mock(side_effect=[FileSyncStatus(term=0, since=0), full, full])
+        hand_over.containers, "sync_now", Mock(side_effect=[FileSyncStatus(term=0, since=0), full, full])
     )
     monkeypatch.setattr(HandOver, "_require_all_mounts", Mock())
     monkeypatch.setattr(HandOver, "_catch_up", Mock())

@@ -7,8 +7,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from haop.application import images
 from haop.docker.containers import Containers
-from haop.follow import images, serving
+from haop.follow import serving
 from haop.follow.application import reporting, service_images, stale_services, starting
 from haop.follow.promotion_plan import Plan, Way
 from haop.project import pairing, running_services
@@ -59,10 +60,10 @@ def promoted(folder, monkeypatch):
     made = Promoted(folder)
     project = SimpleNamespace(name=made.name, folder=str(folder), files=[f"{folder}/compose.yaml"], env_files=[])
     for module in (service_images, stale_services, starting):
-        monkeypatch.setattr(module, "lines_of", lambda _project: SimpleNamespace(project=project, service="db"))
+        monkeypatch.setattr(module, "override_of", lambda _project: SimpleNamespace(project=project, service="db"))
     monkeypatch.setattr(service_images.declared, "read", lambda _lines: made)
-    monkeypatch.setattr(starting.override, "is_written", bool)
-    monkeypatch.setattr(starting.places, "copied", bool)
+    monkeypatch.setattr(starting.override_file, "is_written", bool)
+    monkeypatch.setattr(starting.synced_mounts, "active", bool)
     monkeypatch.setattr(stale_services, "audit", Mock())
     yield made
     made.shell.run("docker", "compose", "down", "--timeout=0")
@@ -93,7 +94,7 @@ def test_the_sources_image_does_not_get_the_tag_of_another_version(promoted):
 def test_the_source_reports_what_runs_and_for_a_job_what_would_start(promoted):
     def observed(earlier):
         found = reporting.observe(
-            Containers("", None), starting.lines_of(None), Mock(images={"job": promoted.name}), earlier
+            Containers("", None), starting.override_of(None), Mock(images={"job": promoted.name}), earlier
         )
         newest = Containers("", None).image_id(promoted.name)
         return found, {each.name: each.image.id == newest for each in found}
@@ -108,7 +109,7 @@ def test_the_source_reports_what_runs_and_for_a_job_what_would_start(promoted):
 
 @pytest.mark.quick
 def test_no_image_delays_the_database_in_an_emergency(monkeypatch):
-    for name in ("lines_of", "service", "Cluster", "_start_poolers", "starting"):
+    for name in ("override_of", "database_service", "Cluster", "_start_poolers", "starting"):
         monkeypatch.setattr(serving, name, Mock())
     serving.Serving(Mock(), Plan(Way.FENCING, "first", starts_application=True), Mock()).prepare(Mock())
     assert serving.starting.Application.return_value.mock_calls == []

@@ -53,7 +53,7 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
     monkeypatch.setattr(roles, "verifiers", lambda *_: dict(server))
     monkeypatch.setattr(roles, "matches", lambda verifier, _, password: verifier == password)
     monkeypatch.setattr(roles, "ensure_passwords", lambda _, wanted: server.update(wanted) or [])
-    monkeypatch.setattr(of_application.databases, "primary", nullcontext)
+    monkeypatch.setattr(of_application.sessions, "on_primary", nullcontext)
     monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
     for password in env:
         stored.note_earlier_passwords(tmp_path, pairing.THEIRS, files(password))
@@ -64,10 +64,10 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
         (tmp_path / AGREED_PASSWORDS).write_text(json.dumps({"shop": env[0]}))
     cluster = passwords.settle(adopted(tmp_path, env[-1]), None)
     for may_set in (True, False, True):
-        of_application.follow(cluster, may_set=may_set)
+        of_application.reconcile(cluster, may_set=may_set)
         assert server == {"shop": result}
     stack = "z"  # the way out for an operator who does not know the present one
-    of_application.follow(adopted(tmp_path, "z"), may_set=True)
+    of_application.reconcile(adopted(tmp_path, "z"), may_set=True)
     assert server == {"shop": "z"}
 
 

@@ -6,9 +6,9 @@ from contextlib import closing, suppress
 
 import pytest
 
-from haop.follow import channel
 from haop.monitoring.alerts import alert_of
 from haop.monitoring.snapshot import Sampler
+from haop.peer import channel
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

@@ -10,20 +10,14 @@ import pytest
 from dotenv import dotenv_values
 
 from haop.adoption import plan
+from haop.adoption.facts import OldContainer, OldDatabase, OldRole, OldServer
 from haop.adoption.findings import of_port
 from haop.adoption.problems import application_database, in_place, of_container, of_server, of_service
-from haop.adoption.record import (
-    AdoptedVolume,
-    ComposeProject,
-    Mount,
-    OldContainer,
-    OldDatabase,
-    OldRole,
-    OldServer,
-    Override,
-)
 from haop.adoption.rules import Choices, carried_settings, decide
 from haop.adoption.service_keys import KEYS, Fate
+from haop.application.adoption_record import AdoptedVolume, Mount
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from haop.cli.output import adopt as results
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec

@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
-from haop.adoption import findings, override
-from haop.adoption.record import ComposeProject, Override
+from haop.adoption import findings
+from haop.application import override_file
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from tests.unit.test_override_text import rendered
 
 
@@ -14,7 +16,7 @@ def appended_to_second_file(folder: Path) -> Override:
     project = ComposeProject(name="shop", folder=str(folder), files=[str(file) for file in files])
     lines = Override(project=project, service="db", file=str(files[1]), copy=None, text=rendered())
     files[1].write_text(f"# >>> haop adopt\n{lines.text}# <<< haop adopt\n")
-    assert override.is_written(lines)
+    assert override_file.is_written(lines)
     return lines
 
 

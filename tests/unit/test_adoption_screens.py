@@ -8,8 +8,11 @@ import pytest
 
 from haop import catalogue
 from haop.adoption import adopt, lost_folder, plan, summary
-from haop.adoption.record import ComposeProject, Dump, Mount, Override, Record, Remark
+from haop.adoption.facts import Remark
 from haop.adoption.rules import Choices, DumpChoices, decide
+from haop.application.adoption_record import Dump, Mount
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from haop.cli.output import adopt as results
 from haop.cli.output.cluster import connection_lines
 from haop.errors import HaopError
@@ -130,7 +133,7 @@ def test_notes_on_deletion_concern_the_volume_with_the_data(mounts, codes):
 def test_an_option_that_differs_from_the_adopted_cluster_gets_a_warning(haop, folder, planning, option):
     made = adoption(in_place=False)
     write_project(folder / NAME, plan.files(made), made.protection)
-    planning(replace(Record.of(made), done=True))
+    planning(replace(made.first_record(), done=True))
     assert haop("adopt", "db", "--nodes", "2", "--name", NAME, "--database", "shop", "--first-port", "15433").code == 0
     done = haop("adopt", "db", *option.split())
     assert (done.code, f"{option.split()[0]} has no effect" in done.err) == (0, True), done

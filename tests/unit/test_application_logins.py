@@ -2,8 +2,8 @@
 
 import pytest
 
+from haop.application import logins
 from haop.cli.output.follow import drilled
-from haop.follow.application import logins
 from haop.follow.application.readiness import Problem, Readiness
 from haop.follow.drill import Proof
 from haop.postgres import roles

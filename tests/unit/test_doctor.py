@@ -530,7 +530,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "adoption/unfinished.py",
         "operations/desired_configuration.py",
         "follow/application/coverage.py",
-        "follow/application/findings.py",
+        "file_sync/findings.py",
         "follow/application/stale_services.py",
         "follow/findings.py",
         "follow/unfinished.py",

@@ -7,13 +7,14 @@ from datetime import UTC, datetime
 
 import pytest
 
-from haop.follow import channel, findings
+from haop.follow import findings
 from haop.follow.config import SETTINGS
 from haop.follow.exchange import Exchange
 from haop.model.finding import Severity
 from haop.monitoring.alerts import alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
+from haop.peer import channel
 from haop.project import file_sync_status, pairing
 from haop.project.file_sync_status import FilesReport, FileSyncStatus, HeldDeletion, Obstacle
 from haop.project.pairing import Contact, Pairing, Position, Report, Stage

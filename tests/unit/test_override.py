@@ -2,8 +2,10 @@
 
 import pytest
 
-from haop.adoption import application, override
-from haop.adoption.record import ComposeProject, Override
+from haop.adoption import override_setup
+from haop.application import compose_project, override_file
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from haop.errors import CommandFailed, HaopError
 
 OWN = "services:\n  app:\n    environment: { DEBUG: 1 }"
@@ -23,15 +25,15 @@ def planned(file):
 
 
 def merge_to(monkeypatch, **service):
-    monkeypatch.setattr(application, "service", lambda *_: service)
+    monkeypatch.setattr(compose_project, "service", lambda *_: service)
 
 
 def test_lines_that_the_user_has_added_since_the_adoption_stay(planned, file, monkeypatch):
     merge_to(monkeypatch, labels={"io.haop.guest": "shop"}, volumes=[])
-    override.write(planned, "data")
+    override_setup.install(planned, "data")
     assert file.read_text() == f"{OWN}\n{LINES}"
     file.write_text(f"{file.read_text()}  cache: {{ image: redis }}\n")
-    override.remove(planned)
+    override_file.remove(planned)
     assert file.read_text() == f"{OWN}\n  cache: {{ image: redis }}\n"
 
 
@@ -45,7 +47,7 @@ def test_lines_that_the_user_has_added_since_the_adoption_stay(planned, file, mo
 def test_file_is_as_before_if_the_lines_do_not_have_their_effect(planned, file, monkeypatch, service, reason):
     merge_to(monkeypatch, **service)
     with pytest.raises(HaopError, match=reason):
-        override.write(planned, "shop_data")
+        override_setup.install(planned, "shop_data")
     assert file.read_text() == OWN
 
 
@@ -58,7 +60,7 @@ def test_an_error_of_compose_has_no_value_of_the_application(planned, monkeypatc
     def fail(*_, **__):
         raise CommandFailed(f"docker failed with exit code 1: {output}", output=output)
 
-    monkeypatch.setattr(application, "run", fail)
+    monkeypatch.setattr(compose_project, "run", fail)
     with pytest.raises(CommandFailed, match="Docker Compose cannot") as raised:
-        application.configuration(planned.project)
+        compose_project.configuration(planned.project)
     assert "s3cret" not in raised.value.message + raised.value.reason

@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from haop import project
-from haop.adoption import gitignore, image, override
-from haop.adoption.record import ComposeProject, Override
-from haop.application import markers, override_text
+from haop.application import database_image, gitignore, markers, override_file, override_text, relocation
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
 from haop.endpoint import adopted_service
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
@@ -105,7 +105,7 @@ def test_the_project_is_found_without_comments(tmp_path, name):
     root.mkdir()
     (root / "haop.toml").touch()
     lines = written(tmp_path, "# like the cluster of other/haop.toml\n" + without_comments(rendered(name)))
-    assert override.named_folder(lines) == root
+    assert override_file.named_folder(lines) == root
     assert project.find(tmp_path) == root
 
 
@@ -127,7 +127,7 @@ def test_the_folder_is_read_in_each_style_of_yaml(text, folder):
 
 def test_changed_lines_equal_new_ones(tmp_path):
     lines = written(tmp_path, override_text.for_cluster(rendered(), spec("shop-follower"), None))
-    assert override.rewrite(lines, tmp_path / "a$b").text == rendered("a$b", "shop-follower")
+    assert relocation.write_names(lines, tmp_path / "a$b").text == rendered("a$b", "shop-follower")
 
 
 @pytest.mark.parametrize("edit", [str, without_comments, lambda text: re.sub(r"\r?\n", "\r\n", text)])
@@ -175,7 +175,7 @@ def test_other_mount_points_keep_the_volume_of_the_scripts():
     ],
 )
 def test_the_lines_name_an_image_only_if_the_service_has_another_than_the_nodes(nodes, declared, is_named):
-    assert image.for_lines(spec(image=nodes), declared) == (nodes if is_named else None)
+    assert database_image.for_override(spec(image=nodes), declared) == (nodes if is_named else None)
 
 
 def test_an_extends_of_the_user_is_not_taken_for_that_of_an_earlier_release():

@@ -5,6 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
+from haop.application import data_mounts
+from haop.application.declared import DeclaredMount, DeclaredProject, Site
+from haop.application.mount_limits import MountLimits
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Health
 from haop.cli.output import doctor
@@ -12,10 +15,7 @@ from haop.doctor.examination import judge
 from haop.doctor.facts import ProtectionFacts
 from haop.doctor.gather_files import uncopied
 from haop.doctor.protection import answers
-from haop.follow.application import survey
-from haop.follow.application.declared import Declared, Mount, Site
-from haop.follow.application.limits import Limits
-from haop.follow.application.places import Place, Places
+from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
 from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
@@ -102,11 +102,15 @@ def test_lost_machine_names_the_files_without_a_copy(files, text, sidecars):
 )
 def test_mount_has_no_copy_unless_the_follower_copies_it(copied, exclude, expected):
     sources = {"uploads": "/up", "./media": "/media", "/etc/ssl": "/ssl", "": "/cache", "/home/ann": "/ann"}
-    mounts = [Mount(service="web", source=source, target=target) for source, target in sources.items()]
-    mounts += [Mount(service="web", source="/srv/key", target="key", is_file=True)]
-    mounts += [Mount(service="db", source="data", target="/data")]
-    stack = Declared(project="shop", mounts=tuple(mounts), services={"web": {}})
-    limits = Limits(folder="/srv/shop", closed={}, system=["/etc"], homes=["/home/ann"], volume_prefixes=(), bound={})
-    places = copied and Places(places=[Place(name=each, location=each) for each in copied], user=0, group=0, private=())
-    found = survey.find(stack, Site("/srv/shop", "shop"), limits, [])
+    mounts = [DeclaredMount(service="web", source=source, target=target) for source, target in sources.items()]
+    mounts += [DeclaredMount(service="web", source="/srv/key", target="key", is_file=True)]
+    mounts += [DeclaredMount(service="db", source="data", target="/data")]
+    stack = DeclaredProject(project="shop", mounts=tuple(mounts), services={"web": {}})
+    limits = MountLimits(
+        folder="/srv/shop", closed={}, system=["/etc"], homes=["/home/ann"], volume_prefixes=(), bound={}
+    )
+    places = copied and SyncedMounts(
+        places=[SyncedMount(name=each, location=each) for each in copied], user=0, group=0, private=()
+    )
+    found = data_mounts.find(stack, Site("/srv/shop", "shop"), limits, [])
     assert uncopied(*found, places, exclude) == (*expected, "/cache of web", "/home/ann", "/srv/key")

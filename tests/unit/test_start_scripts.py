@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.adoption import scripts
+from haop.application import start_scripts
 
 BASE, BOTH = "compose.yaml", "compose.yaml prod.yml"
 CONTINUED = "# año\ndocker compose \\\n\t-f compose.yaml \\\n\t-f prod.yml \\\n\tup -d\n"
@@ -16,7 +16,7 @@ def found(folder, name, content):
         (folder / each).touch()
     (folder / name).parent.mkdir(parents=True, exist_ok=True)
     (folder / name).write_bytes(content if isinstance(content, bytes) else content.encode())
-    return {" ".join(Path(file).name for file in call.files) for call in scripts.calls(folder)}
+    return {" ".join(Path(file).name for file in call.files) for call in start_scripts.calls(folder)}
 
 
 @pytest.mark.parametrize(("name", "text", "expected"), [

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from haop.adoption import renamed
-from haop.adoption.record import ComposeProject
+from haop.application import relocation
+from haop.application.compose_project import ComposeProject
 from haop.errors import Refused
 from haop.project import toml_text
 from haop.project.toml_text import with_document, with_key, with_node_key, with_table, without_table
@@ -157,4 +157,4 @@ def test_paths_and_networks_follow_a_folder_however_they_are_quoted():
     text = """# "/año/x"\n[compose]\nnetworks = ['año_n']\n"""
     text += """volumes = [\n  "/a\\u00f1o/x:/x",  # mine\n  '/años/y:/y',\n]\n"""
     expected = text.replace("'año_n'", '"b_n"').replace("a\\u00f1o", "b")
-    assert renamed.relocated(text, old, new, ["año_n"]) == expected
+    assert relocation.relocated_config(text, old, new, ["año_n"]) == expected

@@ -4,7 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.adoption import destination, override
+from haop.adoption import destination
+from haop.application import without_override
 from haop.errors import Refused
 from haop.system.progress import NO_PROGRESS
 
@@ -13,7 +14,7 @@ DATA = "/var/lib/postgresql/data"
 
 def find(monkeypatch, declared, of_nodes):
     service = {"image": declared, "volumes": [{"source": "app_data", "target": DATA}]}
-    monkeypatch.setattr(override, "service_without_lines", lambda *_: service)
+    monkeypatch.setattr(without_override, "service", lambda *_: service)
     monkeypatch.setattr(destination, "node_image", lambda _: of_nodes)
     cluster = Mock()
     cluster.project.spec = Mock(postgres=17, application=Mock(volumes={"db1": "app_data"}))

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from haop.adoption import record as adoption
+from haop.application import adoption_record
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.operations.init import InitOptions, initialise
@@ -50,9 +50,11 @@ def begin_upgrade(project, phase, *, after=18):
 
 
 def begin_adoption(project, **steps):
-    taken = adoption.AdoptedVolume(volume="data", mount="/data", before=".", after="17")
-    dump = adoption.Dump(version="14", restart="no", outage_seconds=1)
-    adoption.Record(container="db", id="1", taken=taken, accounts=(), undo=(), dump=dump).save(project.root, **steps)
+    taken = adoption_record.AdoptedVolume(volume="data", mount="/data", before=".", after="17")
+    dump = adoption_record.Dump(version="14", restart="no", outage_seconds=1)
+    adoption_record.AdoptionRecord(container="db", id="1", taken=taken, accounts=(), undo=(), dump=dump).save(
+        project.root, **steps
+    )
 
 
 STATES = {

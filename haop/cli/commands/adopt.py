@@ -18,8 +18,8 @@ from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
     from haop.adoption.late_options import LateOptions
-    from haop.adoption.record import Record
     from haop.adoption.repair import Repair
+    from haop.application.adoption_record import AdoptionRecord
 
 _NODES = 2
 
@@ -118,8 +118,9 @@ def adopt(
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.adoption import lost_folder, repair, request
     from haop.adoption import plan as planning
+    from haop.adoption.facts import Adoption
     from haop.adoption.late_options import LateOptions
-    from haop.adoption.record import Adoption, Record
+    from haop.application.adoption_record import AdoptionRecord
     from haop.cli.output import adopt as results
 
     base, files = planning.with_named_files(container, folder(ctx), file or ())
@@ -145,7 +146,7 @@ def adopt(
     )
     root, plan = planning.plan(container, base, directory, options, Terminal())
     is_done = request.is_complete(plan)
-    if isinstance(plan, Record) and plan.override and is_done:
+    if isinstance(plan, AdoptionRecord) and plan.override and is_done:
         _repair(repair.plan(root, plan, files), late, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if isinstance(plan, Adoption):
@@ -154,7 +155,7 @@ def adopt(
     else:
         _report_unmet(late, root, plan)
     named_alone, haop = None if directory else container, request.command_for(root, plan)
-    if isinstance(plan, Record) or dry_run or verbose or ctx.find_root().params["verbose"]:
+    if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(results.planned(plan, named_alone, haop), as_json)
     else:
         show(results.short_plan(plan, named_alone, haop, request.short_path(root)), as_json)
@@ -177,7 +178,7 @@ def _repair(plan: "Repair", late: "LateOptions", *, dry_run: bool, yes: bool, as
     show(results.repaired(plan, done=not (plan.problem and dry_run)), as_json)
 
 
-def _report_unmet(late: "LateOptions", root: Path, record: "Record") -> None:
+def _report_unmet(late: "LateOptions", root: Path, record: "AdoptionRecord") -> None:
     """Only a warning: a deployment script may repeat its `haop adopt` after the cluster has changed."""
     from haop.adoption import request
     from haop.project import CONFIG, load

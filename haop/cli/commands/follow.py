@@ -74,7 +74,7 @@ def follow(
         return
     from haop.cli.output import follow as results
     from haop.follow import request, setup
-    from haop.follow.application.setup import Wish
+    from haop.follow.application.setup import SyncOptions
 
     def open_locked(root: Path) -> "Cluster":
         ctx.find_root().obj = root
@@ -86,7 +86,7 @@ def follow(
             return False
         return dry_run or (terminal.can_answer and terminal.agrees(question))
 
-    terminal, wish = Terminal(yes), Wish(files=files, exclude=tuple(exclude or ()), ask=ask)
+    terminal, wish = Terminal(yes), SyncOptions(files=files, exclude=tuple(exclude or ()), ask=ask)
     if stop:
         show(results.ended(*request.stop(open_cluster(ctx, changing="follow"), terminal)), as_json)
         return

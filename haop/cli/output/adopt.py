@@ -7,10 +7,12 @@ from pathlib import Path
 from typing import Any
 
 from haop import catalogue
-from haop.adoption.record import Adoption, Override, Record, Remark
+from haop.adoption.facts import Adoption, Remark
 from haop.adoption.repair import Repair
 from haop.adoption.request import container_name
 from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.override import Override
 from haop.cli.output import Result
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import with_folder
@@ -24,7 +26,7 @@ _REHEARSAL_ROWS = 2  # the steps before the plan of a dump
 _USUAL_NOTES = {"data-stay", "hot-copy", "same-disk"}  # their whole text names nothing that the owner must look up
 
 
-def planned(plan: Adoption | Record, named_alone: str | None, haop: str = "haop") -> Result:
+def planned(plan: Adoption | AdoptionRecord, named_alone: str | None, haop: str = "haop") -> Result:
     """The whole plan.
 
     Args:
@@ -77,11 +79,11 @@ def repaired(repair: Repair, *, done: bool) -> Result:
     return Result(document={**document, "start": repair.start.command, "remarks": remarks})
 
 
-def adopted(root: Path, plan: Adoption | Record, *, done: bool) -> Result:
+def adopted(root: Path, plan: Adoption | AdoptionRecord, *, done: bool) -> Result:
     return Result(document=_document(root, plan, done=done))
 
 
-def _document(root: Path, plan: Adoption | Record, *, done: bool) -> dict[str, Any]:
+def _document(root: Path, plan: Adoption | AdoptionRecord, *, done: bool) -> dict[str, Any]:
     """The plan as JSON, without secrets."""
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",
@@ -116,7 +118,7 @@ def _document(root: Path, plan: Adoption | Record, *, done: bool) -> dict[str, A
     return document
 
 
-def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
+def undo_plan(project: Project, record: AdoptionRecord, lost: str | None) -> Result:
     lines = [*_numbered(_undo_steps(project, record)), ""]
     if lost:
         volume = project.spec.application.volumes.get("db1", "of db1")
@@ -129,7 +131,7 @@ def undo_plan(project: Project, record: Record, lost: str | None) -> Result:
 
 
 def undone(
-    root: Path, record: Record, lost: str | None, kept: str | None, password_files: list[Path], *, done: bool
+    root: Path, record: AdoptionRecord, lost: str | None, kept: str | None, password_files: list[Path], *, done: bool
 ) -> Result:
     facts = {"container": record.container, "folder": str(root), "done": done, "lost": lost}
     left = {"kept": kept, "password_files": [str(path) for path in password_files]}
@@ -287,7 +289,7 @@ def _repair_steps(repair: Repair) -> Iterator[str]:
     yield f"start {repair.start.lines.service} and the cluster"
 
 
-def _undo_steps(project: Project, record: Record) -> Iterator[str]:
+def _undo_steps(project: Project, record: AdoptionRecord) -> Iterator[str]:
     yield "make db1 the primary, stop the cluster: the database is unavailable for some seconds"
     if not record.returns_old_data:
         yield f"move the data back within {record.returned.volume}"
@@ -301,7 +303,7 @@ def _undo_steps(project: Project, record: Record) -> Iterator[str]:
     yield f"rename the folder {project.root.name}"
 
 
-def _cleanup_step(spec: ClusterSpec, record: Record) -> str:
+def _cleanup_step(spec: ClusterSpec, record: AdoptionRecord) -> str:
     deleted = [node.name for node in spec.nodes if not node.volume]
     deleted += [name for name, sidecar in spec.sidecars.items() if sidecar.keeps_data]
     step = "once it answers, "
@@ -317,10 +319,10 @@ def _numbered(steps: Iterable[str]) -> list[str]:
     return ["steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1))]
 
 
-def _way_back(plan: Adoption | Record, haop: str) -> str:
+def _way_back(plan: Adoption | AdoptionRecord, haop: str) -> str:
     return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: {haop} adopt --undo"
 
 
-def _resume_lines(plan: Record, haop: str) -> list[str]:
+def _resume_lines(plan: AdoptionRecord, haop: str) -> list[str]:
     state = "is already adopted" if plan.done else "is partly adopted: an earlier run was interrupted"
     return [f"{plan.container} {state}", _way_back(plan, haop), ""]

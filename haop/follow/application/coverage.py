@@ -4,19 +4,21 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.adoption.hand_over import lines_of
+from haop.application import data_mounts
+from haop.application.declared import Site
+from haop.application.mount_names import is_excluded, unused_entries
+from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
+from haop.file_sync import survey, synced_mounts
+from haop.file_sync.survey import Survey
+from haop.file_sync.synced_mounts import SyncedMounts
 from haop.follow import stored
-from haop.follow.application import places, survey
-from haop.follow.application.declared import Site
-from haop.follow.application.places import Places, is_excluded, unused_entries
-from haop.follow.application.survey import Survey
-from haop.follow.config import TABLE, link_of
 from haop.follow.findings import follow_command
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
+from haop.peer.settings import TABLE, link_of
 from haop.project import CONFIG, Project, pairing, running_services
 from haop.project.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
@@ -29,11 +31,11 @@ def findings(project: Project, own: Pairing) -> Iterator[Finding]:
     command = f"{follow_command(own)} --files"
     if own.stage is not Stage.FOLLOWER:
         command = f"on {own.peer}: haop follow --files"
-    if not (record := places.record(project.records).read()):
+    if not (record := synced_mounts.record(project.records).read()):
         message = "[follow] has files = true, but no places are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
-    elif own.stage is Stage.SOURCE and (found := survey.of(project, only_places=True)) and not found.problem:
-        yield from of_places(found, record, (*found.exclude, *their_exclude(project)), command)
+    elif own.stage is Stage.SOURCE and (found := survey.examine(project, only_places=True)) and not found.problem:
+        yield from of_mounts(found, record, (*found.exclude, *their_exclude(project)), command)
     elif own.stage is Stage.FOLLOWER:
         yield from of_follower(project, own)
 
@@ -41,12 +43,12 @@ def findings(project: Project, own: Pairing) -> Iterator[Finding]:
 def of_follower(project: Project, own: Pairing) -> Iterator[Finding]:
     """What the Compose files that have arrived need, and this machine lacks. A failure must not stop a promotion."""
     with tolerated("the application's volumes and images were not examined", HaopError, OSError):
-        if not ((record := places.copied(project)) and (found := survey.of(project))) or found.problem:
+        if not ((record := synced_mounts.active(project)) and (found := survey.examine(project))) or found.problem:
             return
         command, exclude = f"{follow_command(own)} --files", (*found.exclude, *their_exclude(project))
         found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
-        yield from (each for each in of_places(found, record, exclude, command) if each.code == NOT_COPIED)
+        yield from (each for each in of_mounts(found, record, exclude, command) if each.code == NOT_COPIED)
         if missing := _missing_images(project, found):
             message = (
                 f"this follower lacks images, which a promotion must pull or build: {', '.join(missing)}; "
@@ -57,8 +59,8 @@ def of_follower(project: Project, own: Pairing) -> Iterator[Finding]:
 
 def new_volumes(project: Project, own: Pairing) -> Iterator[Finding]:
     """For the source's guard, which reads no Compose file: the project's volumes that are used and not copied."""
-    report, record = running_services.own(project.records, own.term), places.copied(project)
-    if not (report and record and (lines := lines_of(project)) and (link := link_of(project.spec))):
+    report, record = running_services.own(project.records, own.term), synced_mounts.active(project)
+    if not (report and record and (lines := override_of(project)) and (link := link_of(project.spec))):
         return
     prefix, exclude = f"{lines.project.name}_", (*link.exclude, *their_exclude(project))
     known = {*record.declined, *exclude, *(each.name for each in record.places)}
@@ -70,9 +72,11 @@ def new_volumes(project: Project, own: Pairing) -> Iterator[Finding]:
 def uncopyable(project: Project) -> list[str]:
     """For a follower: the mounts with data that haop cannot copy, unless the user has excluded them."""
     with tolerated("the application's mounts were not examined", HaopError, OSError):
-        if (record := places.copied(project)) and (found := survey.of(project, only_places=True)):
+        if (record := synced_mounts.active(project)) and (found := survey.examine(project, only_places=True)):
             report, exclude = running_services.of_source(project.records), (*found.exclude, *their_exclude(project))
-            names = {name for name, why in found.omitted.items() if why in {survey.ANONYMOUS, survey.SINGLE_FILE}}
+            names = {
+                name for name, why in found.omitted.items() if why in {data_mounts.ANONYMOUS, data_mounts.SINGLE_FILE}
+            }
             names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {
                 *record.declined
             }
@@ -83,11 +87,11 @@ def uncopyable(project: Project) -> list[str]:
     return []
 
 
-def of_places(found: Survey, record: Places, exclude: Sequence[str], command: str) -> Iterator[Finding]:
+def of_mounts(found: Survey, record: SyncedMounts, exclude: Sequence[str], command: str) -> Iterator[Finding]:
     """Pure."""
     missing = [each.mount.name for each in found.places if not record.includes(each.location)]
     missing = [name for name in missing if name not in record.declined and not is_excluded(name, exclude)]
-    undeclared = [name for name, why in found.omitted.items() if why == survey.UNDECLARED]
+    undeclared = [name for name, why in found.omitted.items() if why == data_mounts.UNDECLARED]
     undeclared = [name for name in undeclared if not is_excluded(name, exclude)]
     if missing or undeclared:
         declare = f"name {', '.join(undeclared)} in the Compose files or their .env; then " if undeclared else ""
@@ -107,18 +111,18 @@ def _not_copied(names: Sequence[str], remedy: str) -> Finding:
     )
 
 
-def _only_on_source(project: Project, found: Survey, record: Places) -> dict[str, str]:
+def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> dict[str, str]:
     """The mounts of the source's containers that the Compose files here lack: they may be older, edited or fewer."""
     report = running_services.of_source(project.records)
     return {
-        location: survey.UNDECLARED
+        location: data_mounts.UNDECLARED
         for service, target, location in (report.uncopied() if report else ())
         if location and (service, target) not in found.targets and location not in record.declined
     }
 
 
 def _missing_images(project: Project, found: Survey) -> list[str]:
-    lines = lines_of(project)
+    lines = override_of(project)
     assert lines
     docker, names = Containers("", None), {Site.of(lines.project).named(each.name) for each in found.images}
     return sorted(name for name in names if not docker.has_image(name))

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
+from haop.application import stopping
 from haop.errors import HaopError, Refused
-from haop.follow.application import places, stopping
+from haop.file_sync import synced_mounts
 from haop.project import Project, locks
 from haop.project.pairing import Stage
 from haop.system.clock import SYSTEM_CLOCK, Clock
@@ -71,6 +72,6 @@ class Lease:
             if stage is Stage.SOURCE:
                 stopping.undo(project, starts=True)
             elif stage in {Stage.FOLLOWER, Stage.SUPERSEDED} and not self._is_retired:
-                if places.copied(project) or stopping.stopped_services(project):
+                if synced_mounts.active(project) or stopping.stopped_services(project):
                     stopping.retire(project)
                 self._is_retired = True

@@ -7,18 +7,18 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from haop.adoption import application, hand_over, start
-from haop.adoption.record import Override
-from haop.application import override_text
+from haop.application import compose_project, logins, override_record, override_text, start_command
+from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.docker import volumes
 from haop.docker.containers import GUEST, Containers
 from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
-from haop.follow.application import coverage, findings, logins, reporting, service_images
-from haop.follow.config import link_of
+from haop.file_sync import findings
+from haop.follow.application import coverage, reporting, service_images
 from haop.follow.findings import follow_command
 from haop.model.hint import only_up
+from haop.peer.settings import link_of
 from haop.project import Project, file_sync_status, pairing, running_services
 from haop.project.file_sync_status import FilesReport, FileSyncStatus
 from haop.project.pairing import Pairing
@@ -57,7 +57,7 @@ class Readiness:
 def examine(cluster: Cluster, node: str) -> Readiness | None:
     """None if the cluster belongs to no adopted application."""
     project = cluster.project
-    own, link, lines = pairing.read(project.records), link_of(project.spec), hand_over.lines_of(project)
+    own, link, lines = pairing.read(project.records), link_of(project.spec), override_record.override_of(project)
     if not (own and link and lines):
         return None
     reporting.ask_source(project)
@@ -93,7 +93,7 @@ def refused_logins(cluster: Cluster, node: str, lines: Override) -> list[logins.
     """The passwords in the application's files that this node does not accept."""
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
-    found = logins.examine(application.configuration(lines.project), lines.service, verifiers)
+    found = logins.examine(compose_project.configuration(lines.project), lines.service, verifiers)
     return [each for each in found if not each.is_accepted]
 
 
@@ -108,7 +108,7 @@ class Stack:
         if missing := [*self._missing_files()]:
             return missing, False
         try:
-            config = application.configuration(self._lines.project)
+            config = compose_project.configuration(self._lines.project)
         except CommandFailed as error:
             hint = f"copy a missing file from {self._own.peer}, or set a missing variable; {self._compose('config -q')}"
             return [Problem("compose", f"Compose cannot read the application's files: {error.message}", hint)], False
@@ -189,7 +189,7 @@ class Stack:
         return Problem("password", message, hint)
 
     def _compose(self, arguments: str) -> str:
-        command = start.command(self._lines).removesuffix("up --detach")
+        command = start_command.command(self._lines).removesuffix("up --detach")
         return f"in {self._lines.project.folder}, run: {command}{arguments}"
 
 

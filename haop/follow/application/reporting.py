@@ -7,17 +7,18 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from haop.adoption.hand_over import lines_of
-from haop.adoption.record import Override
+from haop.application import data_mounts, images, stopping
+from haop.application.declared import PROJECT, Site
+from haop.application.override import Override
+from haop.application.override_record import override_of
 from haop.docker import other_project
 from haop.docker.containers import GUEST, Containers
 from haop.errors import HaopError
-from haop.follow import channel, images
-from haop.follow.application import places, stopping, survey
-from haop.follow.application.declared import PROJECT, Site
-from haop.follow.application.places import Places
+from haop.file_sync import synced_mounts
+from haop.file_sync.synced_mounts import SyncedMounts
 from haop.follow.application.service_images import ServiceImages, services_of
-from haop.follow.config import link_of
+from haop.peer import channel
+from haop.peer.settings import link_of
 from haop.project import Project, running_services
 from haop.project.pairing import Pairing, Stage
 from haop.project.running_services import RunningService, ServicesReport
@@ -28,12 +29,12 @@ _ANSWER_SECONDS = 20.0
 
 def renew(project: Project, own: Pairing, docker: Containers) -> ServicesReport | None:
     """Observe the application, and record any change. Returns the report; None without an application."""
-    if not (lines := lines_of(project)):
+    if not (lines := override_of(project)):
         return None
     before = running_services.own(project.records, own.term) or ServicesReport(term=own.term)
     report = before
     if own.stage is Stage.SOURCE and not stopping.stopped_services(project):  # a hand-over needs what ran
-        report = replace(before, services=observe(docker, lines, places.copied(project), before.services or ()))
+        report = replace(before, services=observe(docker, lines, synced_mounts.active(project), before.services or ()))
     elif own.stage is Stage.FOLLOWER:
         report = replace(before, stale=services_of(ServiceImages(project, docker).at_risk()))
     if report != before:
@@ -44,22 +45,23 @@ def renew(project: Project, own: Pairing, docker: Containers) -> ServicesReport 
 
 def ask_source(project: Project) -> None:
     """For a command on the follower: get the source's report at once, as a deployment may be only a second old."""
-    if (link := link_of(project.spec)) and lines_of(project):
+    if (link := link_of(project.spec)) and override_of(project):
         with suppress(HaopError, OSError, ValueError):  # the last report holds; a silent source has its finding
             answer = channel.ask(project.records, link.peer, {"ask": "services"}, _ANSWER_SECONDS)
             running_services.receive(project.records, converted(answer, ServicesReport))
 
 
 def observe(
-    docker: Containers, lines: Override, copied: Places | None, earlier: Sequence[RunningService]
+    docker: Containers, lines: Override, copied: SyncedMounts | None, earlier: Sequence[RunningService]
 ) -> tuple[RunningService, ...]:
     """The application's services. One without a container stays known: the machine may be lost during a deployment."""
     site, known = Site.of(lines.project), {each.name: each for each in earlier}
     containers = {}
     for container in sorted(
-        survey.containers_of(docker, site), key=lambda each: (other_project.runs(each), each["Created"], each["Id"])
+        data_mounts.containers_of(docker, site),
+        key=lambda each: (other_project.runs(each), each["Created"], each["Id"]),
     ):
-        if GUEST not in container["Labels"] and (name := container["Labels"][survey.SERVICE]) != lines.service:
+        if GUEST not in container["Labels"] and (name := container["Labels"][data_mounts.SERVICE]) != lines.service:
             containers[name] = container
     names = {**(copied.images if copied else {}), **{each.name: each.image.name for each in earlier}}
     found = [_not_running(docker, site, service, name) for service, name in names.items() if service not in containers]
@@ -73,7 +75,7 @@ def observe(
 def _of_container(
     docker: Containers, site: Site, container: Mapping[str, Any], known: RunningService | None
 ) -> RunningService | None:
-    service = container["Labels"][survey.SERVICE]
+    service = container["Labels"][data_mounts.SERVICE]
     name = other_project.image_name(docker.client, container)
     name = re.sub(rf"^{re.escape(site.project)}(?=[-_]{re.escape(service)}$)", PROJECT, name)
     has_run = known and known.has_run and (known.image.id, known.image.name) == (container["ImageID"], name)
@@ -93,8 +95,8 @@ def _not_running(docker: Containers, site: Site, service: str, name: str) -> Run
     return RunningService(name=service, image=replace(image, name=name), has_run=False) if image else None
 
 
-def _uncopied(container: Mapping[str, Any], copied: Places) -> Iterator[tuple[str, str]]:
+def _uncopied(container: Mapping[str, Any], copied: SyncedMounts) -> Iterator[tuple[str, str]]:
     for mount in container["Mounts"]:
         location = mount.get("Name") or mount["Source"]
         if mount["Type"] in {"bind", "volume"} and mount["RW"] and not copied.includes(location):
-            yield mount["Destination"], "" if survey.is_anonymous(location) else location
+            yield mount["Destination"], "" if data_mounts.is_anonymous(location) else location

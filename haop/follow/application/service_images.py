@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from haop.adoption.hand_over import lines_of
+from haop.application import declared, images
+from haop.application.declared import Site
+from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
-from haop.follow import images
-from haop.follow.application import declared
-from haop.follow.application.declared import Site
+from haop.follow import image_transfer
 from haop.follow.findings import follow_command
 from haop.follow.remote import Remote
 from haop.model.finding import Finding, Severity
@@ -27,7 +27,7 @@ STALE = "follower-images-stale"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Needed:
+class SourceImage:
     """An image of the source, and the name that it must have on this machine."""
 
     name: str
@@ -43,9 +43,9 @@ class Needed:
 
 class ServiceImages:
     def __init__(self, project: Project, docker: Containers) -> None:
-        self._project, self._docker, self._lines = project, docker, lines_of(project)
+        self._project, self._docker, self._lines = project, docker, override_of(project)
 
-    def to_start(self) -> list[Needed]:
+    def to_start(self) -> list[SourceImage]:
         """The source's images, under the names by which Compose would start them here."""
         if not (reported := self._reported()):
             return []
@@ -57,19 +57,19 @@ class ServiceImages:
             replace(each, builder=next((n for n in each.services if "build" in services[n]), None)) for each in needed
         ]
 
-    def stale(self, among: Iterable[Needed] | None = None) -> list[Needed]:
+    def stale(self, among: Iterable[SourceImage] | None = None) -> list[SourceImage]:
         """The images that are missing or other ones; by default under the source's names and those of `to_start`."""
         if among is None:
             as_on_source = self._by_name((each.image.name, each) for each in self._reported())
             among = {each.name: each for each in (*as_on_source, *self.to_start())}.values()
         return [each for each in among if not images.is_same(self._docker, each.name, each.image)]
 
-    def at_risk(self) -> list[Needed]:
+    def at_risk(self) -> list[SourceImage]:
         """As `stale`, without the images that are here and only lack their name, as after a rename of the folder."""
         docker = self._docker
         return [each for each in self.stale() if docker.has_image(each.name) or not docker.has_image(each.image.id)]
 
-    def renew(self, stale: Iterable[Needed], url: str | None, progress: Progress) -> dict[Needed, str]:
+    def renew(self, stale: Iterable[SourceImage], url: str | None, progress: Progress) -> dict[SourceImage, str]:
         """Get these images from their registries, or through ssh from `url`. Returns the failures, with reasons."""
         failures = {}
         for each in stale:
@@ -78,7 +78,9 @@ class ServiceImages:
                 continue
             try:
                 with progress.step(f"get the image {each.name}") as report:
-                    images.provide(self._docker, Remote.parse(url) if url else None, each.image, each.name, report)
+                    image_transfer.provide(
+                        self._docker, Remote.parse(url) if url else None, each.image, each.name, report
+                    )
             except HaopError as error:
                 failures[each] = error.reason
         return failures
@@ -95,24 +97,24 @@ class ServiceImages:
                 return declared.read(self._lines).services
         return {}
 
-    def _by_name(self, named: Iterable[tuple[str, RunningService]]) -> list[Needed]:
+    def _by_name(self, named: Iterable[tuple[str, RunningService]]) -> list[SourceImage]:
         """Of services that share a name, the newest container decides, as the next `docker compose up` would."""
-        needed: dict[str, Needed] = {}
+        needed: dict[str, SourceImage] = {}
         for pattern, service in named:
             assert self._lines
             site = Site.of(self._lines.project)
             name, image = site.named(pattern), replace(service.image, name=site.named(service.image.name))
             name = name.removesuffix(":latest")
             others = needed[name].services if name in needed else ()
-            needed[name] = Needed(name=name, image=image, services=(*others, service.name))
+            needed[name] = SourceImage(name=name, image=image, services=(*others, service.name))
         return [*needed.values()]
 
 
-def services_of(needed: Iterable[Needed]) -> tuple[str, ...]:
+def services_of(needed: Iterable[SourceImage]) -> tuple[str, ...]:
     return tuple(sorted({service for each in needed for service in each.services}))
 
 
-def findings(stale: list[Needed], own: Pairing, *, copies_files: bool) -> Iterator[Finding]:
+def findings(stale: list[SourceImage], own: Pairing, *, copies_files: bool) -> Iterator[Finding]:
     """For the follower. Without the copy of files the operator provides the application, so this is only a note."""
     if stale and copies_files:
         yield Finding(code=STALE, severity=Severity.WARNING, message=summary(stale, own), hint=way_out(stale, own))
@@ -122,11 +124,11 @@ def findings(stale: list[Needed], own: Pairing, *, copies_files: bool) -> Iterat
         )
 
 
-def summary(stale: Iterable[Needed], own: Pairing) -> str:
+def summary(stale: Iterable[SourceImage], own: Pairing) -> str:
     return f"this follower lacks the image that {own.peer} runs for {', '.join(services_of(stale))}"
 
 
-def way_out(stale: Iterable[Needed], own: Pairing) -> str:
+def way_out(stale: Iterable[SourceImage], own: Pairing) -> str:
     renew = f"on the follower: {follow_command(own)}"
     for each in stale:
         if each.names_other_version:

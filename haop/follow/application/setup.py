@@ -5,26 +5,26 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.adoption import copied_folder as copies
-from haop.adoption import override, renamed
-from haop.adoption.copied_folder import Copy
-from haop.adoption.hand_over import lines_of
-from haop.adoption.record import Record
+from haop.application import compose_project, data_mounts, mount_limits, mount_names, override_file
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.declared import PROJECT, Site
+from haop.application.override_record import override_of
 from haop.cluster import Cluster
 from haop.docker import helpers
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
-from haop.follow import images
-from haop.follow.application import containers, limits, places, plan, private_parents, reporting, sizes, survey
-from haop.follow.application.declared import PROJECT, Site
-from haop.follow.application.plan import Plan
+from haop.file_sync import containers, plan, private_parents, sizes, synced_mounts
+from haop.file_sync.plan import SyncPlan
+from haop.file_sync.sizes import Size
+from haop.file_sync.survey import Survey
+from haop.follow import image_transfer
+from haop.follow.application import copied_folder, reporting
+from haop.follow.application.copied_folder import CopiedFolder
 from haop.follow.application.service_images import ServiceImages, summary, way_out
-from haop.follow.application.sizes import Size
-from haop.follow.application.survey import Survey
-from haop.follow.config import Link, link_of
 from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.peer.settings import LinkSettings, link_of
 from haop.project import Project, pairing, records_of, toml_text
 from haop.state.record import converted
 from haop.system.dialogue import Operator
@@ -32,7 +32,7 @@ from haop.system.progress import Progress
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wish:
+class SyncOptions:
     """The options of the command."""
 
     files: bool | None
@@ -40,7 +40,7 @@ class Wish:
     ask: Callable[[str], bool]  # if neither a flag nor an earlier choice decides
 
 
-def wanted(wish: Wish, offer: Offer, link: Link | None, *, is_new: bool) -> Survey | None:
+def wanted(wish: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
     """The source's application, if its files are to be copied. A new follower has the `link` of its source.
 
     Raises:
@@ -64,7 +64,7 @@ def wanted(wish: Wish, offer: Offer, link: Link | None, *, is_new: bool) -> Surv
     return found
 
 
-def expected_copy(original: Record, found: Survey, root: Path, cluster: str) -> Copy:
+def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster: str) -> CopiedFolder:
     """The adoption as it will be once the files have arrived beside haop's folder `root`.
 
     Raises:
@@ -72,10 +72,13 @@ def expected_copy(original: Record, found: Survey, root: Path, cluster: str) -> 
     """
     assert original.override
     folder = str(root.parent)
-    site = Site(folder, found.project.replace(PROJECT, renamed.name_after(folder) or original.override.project.name))
+    site = Site(
+        folder,
+        found.project.replace(PROJECT, compose_project.name_for_folder(folder) or original.override.project.name),
+    )
     if site.project == cluster:
         raise Refused(f"Compose would name the application {cluster}, like the cluster", hint="rename this folder")
-    for container in survey.containers_of(Containers("", None), site):
+    for container in data_mounts.containers_of(Containers("", None), site):
         other = container["Labels"].get("com.docker.compose.project.working_dir", folder)
         if os.path.realpath(other) != folder:
             hint = "give this folder another name" if PROJECT in found.project else "use a machine without it"
@@ -83,10 +86,10 @@ def expected_copy(original: Record, found: Survey, root: Path, cluster: str) -> 
     data = (
         site.locate(each.volume or each.source) for each in found.of_database if each.target == original.taken.mount
     )
-    return copies.expected(original, root, site.project, next(data, None), found.database_image)
+    return copied_folder.expected(original, root, site.project, next(data, None), found.database_image)
 
 
-def with_node_mounts(text: str, found: Survey, copy: Copy) -> str:
+def with_node_mounts(text: str, found: Survey, copy: CopiedFolder) -> str:
     """A `haop.toml` whose nodes mount this machine's volumes and folders, which they may share with a service."""
     there, here = Site.of(copy.original.project), Site.of(copy.lines.project)
     successors = {there.locate(each.volume or each.source): here.locate(each.source) for each in found.of_database}
@@ -102,11 +105,11 @@ def examine(
     offer: Offer,
     root: Path,
     spec: ClusterSpec,
-    adoption: Record,
+    adoption: AdoptionRecord,
     *,
     adds_places: bool,
     progress: Progress,
-) -> Plan:
+) -> SyncPlan:
     """Plan the copy for the follower in `root`. Changes nothing.
 
     Raises:
@@ -126,16 +129,16 @@ def examine(
     made = plan.make(
         found,
         lines,
-        limits.of(root, spec, adoption),
+        mount_limits.examine(root, spec, adoption),
         measure,
         exclude=exclude,
-        earlier=places.record(records_of(root)).read() if adoption == Record.read(root) else None,
+        earlier=synced_mounts.record(records_of(root)).read() if adoption == AdoptionRecord.read(root) else None,
         shares_engine=helpers.is_running(docker, offer.container),
         adds_places=adds_places,
     )
-    for file in copies.missing_files(lines):
+    for file in copied_folder.missing_files(lines):
         if not made.brings(file):
-            why = made.omitted.get(places.COMPOSE_FOLDER, "it is excluded, or outside the folder")
+            why = made.omitted.get(mount_names.COMPOSE_FOLDER, "it is excluded, or outside the folder")
             hint = "copy it yourself, and repeat the command"
             raise Refused(f"Compose needs {file}, which haop does not copy: {why}", hint=hint)
     if not docker.has_image(node_image(spec)):
@@ -143,26 +146,26 @@ def examine(
     return replace(made, present=sizes.measure(made.record, exclude, node_image(spec)))
 
 
-def copy(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+def first_sync(cluster: Cluster, chosen: SyncPlan, progress: Progress) -> None:
     """Record the places, wait for their files, and check that Compose uses them. The machines must be paired."""
     project = cluster.project
-    adoption = Record.read(project.root)
+    adoption = AdoptionRecord.read(project.root)
     assert adoption
     assert adoption.override
     private_parents.create(chosen.survey, chosen.record, node_image(project.spec))
-    places.record(project.records).write(chosen.record)
-    containers.copy_now(cluster, progress)
-    if missing := copies.missing_files(adoption.override):
+    synced_mounts.record(project.records).write(chosen.record)
+    containers.sync_now(cluster, progress)
+    if missing := copied_folder.missing_files(adoption.override):
         hint = "if it is a symbolic link, provide the file that it leads to; then: haop follow"
         raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
-    if not override.is_written(adoption.override):  # a checkout may have removed them on the source
-        override.append(adoption.override)
-    plan.verify(chosen, adoption.override, limits.of(project.root, project.spec, adoption))
+    if not override_file.is_written(adoption.override):  # a checkout may have removed them on the source
+        override_file.append(adoption.override)
+    plan.verify(chosen, adoption.override, mount_limits.examine(project.root, project.spec, adoption))
 
 
-def renew_images(project: Project, operator: Operator, chosen: Plan | None = None) -> None:
+def renew_images(project: Project, operator: Operator, chosen: SyncPlan | None = None) -> None:
     """Get the images that the source runs; with a plan, also those of its other services. A failure is a warning."""
-    own, lines = pairing.read(project.records), lines_of(project)
+    own, lines = pairing.read(project.records), override_of(project)
     if not (own and lines):
         return
     reporting.ask_source(project)
@@ -173,4 +176,4 @@ def renew_images(project: Project, operator: Operator, chosen: Plan | None = Non
     if chosen and own.url:
         for each in chosen.survey.images:
             if Site.of(lines.project).named(each.name).removesuffix(":latest") not in settled:
-                images.provide_for_idle_service(Remote.parse(own.url), each, lines.project, operator)
+                image_transfer.provide_for_idle_service(Remote.parse(own.url), each, lines.project, operator)

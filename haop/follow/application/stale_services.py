@@ -3,13 +3,12 @@
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from haop.adoption.hand_over import lines_of
+from haop.application import data_mounts, images
+from haop.application.declared import Site
+from haop.application.override_record import override_of
 from haop.docker import other_project
 from haop.docker.containers import Containers
-from haop.follow import images
-from haop.follow.application import survey
-from haop.follow.application.declared import Site
-from haop.follow.application.service_images import Needed
+from haop.follow.application.service_images import SourceImage
 from haop.model.finding import Finding, Severity
 from haop.project import Project, pairing
 from haop.project.audit import record as audit
@@ -31,7 +30,7 @@ class _Stale:
     services: Mapping[str, _Service]
 
 
-def unsettled(project: Project, needed: Sequence[Needed]) -> list[Needed]:
+def unsettled(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:
     """The images that a promotion may still replace. Its repeat must not undo a later deployment on this machine."""
     if not (earlier := _read(project)):
         return [*needed]
@@ -40,7 +39,7 @@ def unsettled(project: Project, needed: Sequence[Needed]) -> list[Needed]:
     return [each for each in needed if (each.name, present.get(each.name)) in wrong]
 
 
-def record(project: Project, needed: Sequence[Needed], rebuilt: Container[Needed]) -> None:
+def record(project: Project, needed: Sequence[SourceImage], rebuilt: Container[SourceImage]) -> None:
     """Observe which image each service has, and record the services with a wrong one or none."""
     docker, found = Containers("", None), {}
     for each in needed:
@@ -100,10 +99,10 @@ def _write(project: Project, services: Mapping[str, _Service]) -> None:
 
 def _fingerprint(project: Project, docker: Containers, service: str, name: str) -> str | None:
     """Of the image that a service runs, or else of the image with which it would start."""
-    lines = lines_of(project)
-    containers = filter(other_project.runs, survey.containers_of(docker, Site.of(lines.project))) if lines else ()
+    lines = override_of(project)
+    containers = filter(other_project.runs, data_mounts.containers_of(docker, Site.of(lines.project))) if lines else ()
     image = images.find(
-        docker, *(each["ImageID"] for each in containers if each["Labels"][survey.SERVICE] == service), name
+        docker, *(each["ImageID"] for each in containers if each["Labels"][data_mounts.SERVICE] == service), name
     )
     return image.fingerprint if image else None
 

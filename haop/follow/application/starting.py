@@ -11,16 +11,17 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property
 
-from haop.adoption import application, override
-from haop.adoption.hand_over import lines_of
-from haop.adoption.record import Override
-from haop.adoption.start import command as compose_command
+from haop.application import compose_project, override_file
+from haop.application.override import Override
+from haop.application.override_record import override_of
+from haop.application.start_command import command as compose_command
 from haop.docker import other_project
 from haop.docker.containers import Containers
 from haop.docker.other_project import Container
 from haop.errors import DeadlineExceeded, HaopError
-from haop.follow.application import places, stale_services
-from haop.follow.application.service_images import Needed, ServiceImages
+from haop.file_sync import synced_mounts
+from haop.follow.application import stale_services
+from haop.follow.application.service_images import ServiceImages, SourceImage
 from haop.model.hint import Hint
 from haop.project import Project
 from haop.project.record_file import RecordFile
@@ -58,7 +59,7 @@ class Application:
 
     @property
     def _lines(self) -> Override:
-        lines = lines_of(self._project)
+        lines = override_of(self._project)
         assert lines
         return lines
 
@@ -70,7 +71,7 @@ class Application:
             # It has had no primary. Until its next check, Compose would refuse to start what depends on it.
             if any(each.service == lines.service and each.health == "unhealthy" for each in docker.containers()):
                 names = ["--no-deps", *self._wanted()]
-            elif known and not {*known} <= {*application.configuration(lines.project)["services"]}:
+            elif known and not {*known} <= {*compose_project.configuration(lines.project)["services"]}:
                 names = known  # some have a profile
         return " ".join(["cd", shlex.quote(lines.project.folder), "&&", compose_command(lines), *names])
 
@@ -78,7 +79,7 @@ class Application:
         """The services that ran there, and that the Compose files here lack."""
         return [name for name in self._ran if name not in self._wanted()]
 
-    def get_images(self, url: str | None, progress: Progress) -> dict[Needed, str]:
+    def get_images(self, url: str | None, progress: Progress) -> dict[SourceImage, str]:
         """Before the promotion: get the source's images. Returns the failures that concern the start, with reasons."""
         failures, needed = self._images.renew(self._images.stale(), url, progress), self._images.to_start()
         for image in failures.keys() - needed:
@@ -93,7 +94,7 @@ class Application:
     def create(self, progress: Progress) -> None:
         with progress.step("get the application's images; create its containers"):
             if services := self._wanted():
-                application.create(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
+                compose_project.create(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
 
     def start(self, url: str | None, progress: Progress) -> None:
         """Start the services with the source's images, which may come through ssh from `url`."""
@@ -103,7 +104,7 @@ class Application:
                     for each in docker.containers():
                         if each.service in services and each.state == "restarting":  # Docker may wait for a minute
                             docker.stop(each)
-                application.start(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
+                compose_project.start(self._lines.project, *services, keeps_images=bool(self._images.to_start()))
 
     def require_running(self, progress: Progress) -> None:
         """Wait for the health checks. Raises `HaopError` if a service has failed."""
@@ -132,9 +133,11 @@ class Application:
             needed = stale_services.unsettled(self._project, self._images.to_start())
             for image, why in self._images.renew(self._images.stale(needed), url, progress).items():
                 _LOG.warning("the image that the source ran for %s is not here: %s", ", ".join(image.services), why)
-                if image.builder and places.copied(self._project):  # the copied files are newer than the old image
+                if image.builder and synced_mounts.active(
+                    self._project
+                ):  # the copied files are newer than the old image
                     with tolerated(f"{image.builder} was not built"), progress.step(f"build {image.builder}"):
-                        application.build(self._lines.project, image.builder)
+                        compose_project.build(self._lines.project, image.builder)
                         rebuilt.append(image)
         try:
             yield
@@ -145,16 +148,16 @@ class Application:
     def _known(self) -> list[str]:
         if not self._ran:
             return []
-        return [name for name in application.service_names(self._lines.project) if name in self._ran]
+        return [name for name in compose_project.service_names(self._lines.project) if name in self._ran]
 
     def _wanted(self) -> list[str]:
         """With those on which they depend."""
         lines = self._lines
-        if not override.is_written(lines):
+        if not override_file.is_written(lines):
             hint = Hint(f"write them again: haop adopt {lines.service}", "adopt")
             raise HaopError(f"{lines.file} lacks haop's lines", hint=hint)
         if self._services is None:
-            found = application.configuration(lines.project, *self._known())["services"]
+            found = compose_project.configuration(lines.project, *self._known())["services"]
             self._services = [name for name in found if name != lines.service]
         return self._services
 

@@ -1,0 +1,93 @@
+"""An adopted service in `haop move`: its lines name the cluster that takes the writes, on one machine or over hosts.
+
+Over hosts the service has the same script, and finds the primary through etcd. The project there records the lines in
+`.haop/service.json`; the record of the adoption stays with the old cluster.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from haop.adoption import renamed
+from haop.adoption.container import connect_client
+from haop.application import (
+    compose_project,
+    database_service,
+    override_file,
+    override_record,
+    override_refresh,
+    relocation,
+    start_command,
+)
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
+from haop.cluster import Cluster
+from haop.docker.containers import GUEST
+from haop.errors import HaopError, Refused
+from haop.project import CONFIG, Project, adopted_projects, load, load_folder, moved, project_folder
+from haop.system.progress import Progress
+
+
+def apply_rename(project: Project, progress: Progress) -> None:
+    """Over hosts: follow a rename of the application's folder; also for the old cluster, which refuses `haop up`."""
+    root = project.root
+    if not (
+        project.spec.hosts and (lines := override_record.override_of(project)) and relocation.has_moved(lines, root)
+    ):
+        return
+    for folder in adopted_projects(root.parent):
+        state = AdoptionRecord.read(folder)
+        if state and (departure := moved.departure(load(folder))) and Path(departure.to) == root:
+            old = renamed.apply_rename(Cluster.of(load_folder(folder)), state, progress, successor=root).project
+            project_folder.claim(old)
+            moved.set_departure(old, departure)  # with the new path
+    override_record.hosts_record(project).write(relocation.write_names(relocation.after_rename(root, lines), root))
+
+
+def reclaim(cluster: Cluster, progress: Progress) -> None:
+    """For `haop up`: take the service back from the other cluster of a move, unless that one takes the writes.
+
+    Raises:
+        Refused: the application uses the other cluster, and this one has its adopted volume with older data.
+    """
+    project = cluster.project
+    if not ((lines := override_record.override_of(project)) and (named := override_file.named_folder(lines))):
+        return
+    if named.resolve() == project.root:
+        if _has_other_cluster(project, lines):  # haop was killed between the two steps
+            database_service.lead_to(cluster, progress)
+    elif not (named / CONFIG).exists():
+        if override_file.is_for_hosts(lines) and not project.spec.hosts:
+            database_service.lead_to(cluster, progress)
+    elif moved.departure(other := load(named)) or moved.arrival(other):
+        database_service.lead_to(cluster, progress)
+    elif other.spec.hosts and not project.spec.hosts:
+        hint = f"work there: haop -C {other.root} status"
+        raise Refused(f"{lines.service} leads to the cluster in {other.root}, which has newer data", hint=hint)
+
+
+def join(cluster: Cluster, folder: Path) -> None:
+    """In a copy of the application's folder: let its lines name this project, and this Compose project.
+
+    Raises:
+        Refused: Compose cannot read the files.
+    """
+    if not ((service := cluster.project.spec.application.service) and (file := override_file.find(folder))):
+        return
+    project = ComposeProject(name="", folder=str(folder), files=start_command.files_including(file, folder))
+    lines = Override(project=project, service=service, file=str(file), copy=None, text="")
+    try:
+        override_file.put(lines := replace(lines, text=override_refresh.text_for(cluster.project, lines)), lines.text)
+        lines = replace(lines, project=replace(project, name=compose_project.default_name(project)))
+    except HaopError as error:
+        hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"
+        raise Refused(f"Compose cannot read the files in {folder}: {error.message}", hint=hint) from error
+    override_record.hosts_record(cluster.project).write(relocation.write_names(lines, cluster.project.root))
+
+
+def _has_other_cluster(project: Project, lines: Override) -> bool:
+    """Whether the service's container is the endpoint of another cluster."""
+    with suppress(HaopError), connect_client() as docker:  # an operator's machine needs no Docker
+        return bool((found := docker.of_service(lines)) and found["Labels"].get(GUEST) not in {None, project.spec.name})
+    return False

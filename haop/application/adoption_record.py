@@ -1,0 +1,155 @@
+"""`adopt.json`: which service and volume of the application a cluster has taken over, and how far that has come."""
+
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+from shlex import quote
+from typing import Self
+
+from haop.application.override import Override
+from haop.errors import Refused
+from haop.model.config.sections import layout
+from haop.model.hint import Hint
+from haop.model.versions import POSTGRES_VERSIONS
+from haop.project import STATE, records, records_of
+from haop.project.record_file import RecordFile
+from haop.state.record import converted
+
+_WITHOUT_IT = "delete it, and write it again from the cluster: haop join"
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """A volume (its name) or a host folder (its path), and its mount point in the container."""
+
+    source: str
+    at: str
+    anonymous: bool = False
+    read_only: bool = False
+    is_private: bool = False  # `:Z`: SELinux lets only this container use it
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdoptedVolume:
+    """The adopted volume, and the path of the data directory in it before and after the adoption."""
+
+    volume: str
+    mount: str
+    before: str  # relative to the volume's root; "." for the root itself
+    after: str
+
+    @classmethod
+    def of(cls, mounts: Sequence[Mount], data: str, major: int) -> Self | None:
+        """The volume with the data directory; None if it is only in the container itself."""
+        inside = [m for m in mounts if PurePosixPath(data).is_relative_to(m.at)]
+        if not inside:
+            return None
+        nearest = max(inside, key=lambda m: len(m.at))
+        new, before = layout(major, adopted=True), str(PurePosixPath(data).relative_to(nearest.at))
+        return cls(
+            volume=nearest.source,
+            mount=nearest.at,
+            before=before,
+            after=before if major < POSTGRES_VERSIONS[0] else str(PurePosixPath(new.data).relative_to(new.mount)),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Account:
+    """A role that gets its password from `.env`; created as a superuser if it is missing."""
+
+    name: str
+    made: bool
+    password_key: str  # its key in .env
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Dump:
+    """An adoption by dump: the old volume is only read, and db1 gets a new one."""
+
+    version: str  # of the old server
+    restart: str  # the old container's restart policy
+    outage_seconds: int  # as rehearsed
+    checksum: str = ""  # of the old data when they were dumped
+    since: str = ""  # ISO 8601: the cluster may have writes since then
+    counters: str = ""  # identifies the statistics that have counted these writes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdoptionRecord:
+    """The progress of an adoption, stored as `adopt.json` among the records. It contains no password."""
+
+    container: str
+    id: str
+    taken: AdoptedVolume
+    accounts: tuple[Account, ...]
+    undo: tuple[str, ...]
+    override: Override | None = None  # only for an in-place adoption
+    dump: Dump | None = None
+    postgres: int | None = None  # the cluster's first version; older releases did not record it
+    image: str = ""  # of the old container, as the user wrote it; the same
+    restart_policy: str | None = None  # of the old container; the same
+    is_marked: bool = False  # see `haop.adoption.placeholder_volume`
+    prepared: bool = False  # all steps that need the old server are done
+    moved: bool = False  # the data directory is the cluster's
+    done: bool = False
+    released: bool = False  # by --undo: the cluster has stopped, with db1 as its primary
+    destination: AdoptedVolume | None = None  # by --undo, for a service that has got another version
+
+    @classmethod
+    def read(cls, folder: Path) -> Self | None:
+        """The record of a project; None if the project was not adopted. Raises the errors of `RecordFile.read`."""
+        return RecordFile(path(folder), cls, _WITHOUT_IT).read()
+
+    @classmethod
+    def parse(cls, text: str | None) -> Self | None:
+        """The record of a project on another machine."""
+        return converted(json.loads(text), cls) if text else None
+
+    def save(self, folder: Path, **steps: bool) -> Self:
+        """Write the record with these steps set, and return it."""
+        changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
+        RecordFile(path(folder), AdoptionRecord, mirror=folder / STATE / records.ADOPTION).write(changed)
+        return changed
+
+    @property
+    def returned(self) -> AdoptedVolume:
+        """Where the single container has its data after --undo."""
+        return self.destination or self.taken
+
+    @property
+    def returns_old_data(self) -> bool:
+        """Whether --undo starts the data from before a dump, and not those of the cluster."""
+        return bool(self.dump) and not self.destination
+
+    @property
+    def restart(self) -> str | None:
+        """The restart policy that the old container had; None if an older release has not recorded it."""
+        if self.dump:
+            return self.dump.restart
+        if self.restart_policy is not None:
+            return self.restart_policy
+        found = re.search(r"--restart=(\S+)", " ".join(self.undo))  # the records of 0.3.0 and older have it only there
+        return found[1] if found else None
+
+    def require_named(self, name: str) -> None:
+        """Raise `Refused` unless that is the adopted container, its volume or its service."""
+        if name not in {self.container, self.taken.volume, self.override and self.override.service}:
+            adopted = self.override.service if self.override else self.container
+            raise Refused(
+                f"this cluster was adopted from {adopted}, not from {name}", hint="go to the folder of that one"
+            )
+
+    def command(self, folder: Path) -> str:
+        """The command that resumes the adoption."""
+        return Hint(
+            f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}",
+            "adopt",
+        )
+
+
+def path(folder: Path) -> Path:
+    """The path of the record of a project's cluster."""
+    return records.path(folder / STATE, records_of(folder), records.ADOPTION)

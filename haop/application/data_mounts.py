@@ -1,0 +1,129 @@
+"""Finds the folders and volumes with the application's files, and the mounts that cannot be copied. Changes nothing."""
+
+import os
+import re
+import stat
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from haop.application import declared, mount_limits
+from haop.application.declared import DeclaredMount, DeclaredProject, Site
+from haop.application.mount_limits import MountLimits, is_in
+from haop.application.mount_names import COMPOSE_FOLDER
+from haop.docker.containers import Containers
+from haop.docker.engine import translate_errors
+
+UNDECLARED = "mounted, but not by the Compose files that haop knows"
+OF_DATABASE = "only the database mounts it"
+ANONYMOUS, SINGLE_FILE = "an anonymous volume", "a single file outside the folder"
+SERVICE = "com.docker.compose.service"
+_SOCKETS = ("/run/postgresql", "/var/run/postgresql")
+_MOST_LINKS = 40
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataMount:
+    """A place, as the source has it."""
+
+    mount: DeclaredMount
+    location: str
+    leads_to: str  # the mount's source behind the symbolic links of the Compose folder, which the follower gets, too
+    services: tuple[str, ...] = ()
+    is_private: bool = False  # a folder above it keeps other users out
+
+
+def containers_of(docker: Containers, site: Site) -> list[dict[str, Any]]:
+    labels = [f"com.docker.compose.project={site.project}", "com.docker.compose.oneoff=False"]
+    with translate_errors(f"list the containers of {site.project}"):
+        return [*docker.client.containers(all=True, filters={"label": labels})]
+
+
+def find(
+    stack: DeclaredProject, site: Site, limit: MountLimits, containers: Sequence[Mapping[str, Any]]
+) -> tuple[tuple[DataMount, ...], dict[str, str]]:
+    """The places, and the other mounts by name with the reason."""
+    places: dict[str, DataMount] = {}
+    omitted, rest = {}, []
+    sockets = {each.source for each in stack.mounts if each.target in _SOCKETS}
+    for mount in (DeclaredMount(service="", target="", source=COMPOSE_FOLDER), *stack.mounts):
+        source = limit.bound.get(site.locate(mount.source), mount.source)
+        location = site.real(source)
+        if why := _why_not(mount, location, limit):
+            omitted[mount.name] = why
+        elif mount.source in sockets:
+            omitted[mount.name] = "the database's socket"
+        elif mount.is_file or _is_file(location):
+            rest.append((mount.name, location, SINGLE_FILE))
+        elif mount.service and mount.service not in stack.services:
+            rest.append((mount.name, location, OF_DATABASE))
+        else:
+            new = DataMount(mount=mount, location=location, leads_to=_behind_links(source, limit.folder))
+            known = places.get(location, new)
+            places[location] = replace(
+                known, services=(*known.services, mount.service), is_private=is_private(location)
+            )
+            if known.leads_to != new.leads_to:
+                omitted[mount.name] = f"the same as {known.mount.name}, which is copied"
+    for name, location, why in (*rest, *_undeclared(stack, site, limit, containers)):
+        if not any(is_in(location, each) for each in places):
+            omitted.setdefault(name, why)
+    return tuple(places.values()), omitted
+
+
+def is_anonymous(volume: str) -> bool:
+    return bool(re.fullmatch(r"[0-9a-f]{64}", volume))
+
+
+def is_private(location: str) -> bool:
+    """Whether a folder above this path of the machine is closed to other users."""
+    parents = filter(os.path.exists, Path(location).parents) if location.startswith("/") else ()
+    return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
+
+
+def _why_not(mount: DeclaredMount, location: str, limit: MountLimits) -> str | None:
+    if not mount.source:
+        return ANONYMOUS
+    if mount.storage:
+        return mount_limits.other_storage(mount.storage)
+    with suppress(OSError):
+        if location.startswith("/") and Path(location).is_socket():
+            return "a socket"
+    return limit.why_not(location)
+
+
+def _is_file(location: str) -> bool:
+    with suppress(OSError):  # only root can tell; its measurement does
+        return location.startswith("/") and Path(location).exists() and not Path(location).is_dir()
+    return False
+
+
+def _undeclared(
+    stack: DeclaredProject, site: Site, limit: MountLimits, containers: Sequence[Mapping[str, Any]]
+) -> Iterator[tuple[str, str, str]]:
+    """An image may declare a volume, and a start may have had other files or variables."""
+    known = {site.real(each.volume or each.source) for each in stack.mounts}
+    for container in containers:
+        for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
+            location = mount.get("Name") or os.path.realpath(mount["Source"])
+            if is_anonymous(location):
+                yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, ANONYMOUS
+            elif container["State"] == "running" and location not in known and not _is_file(location):
+                yield location, location, limit.why_not(location) or UNDECLARED
+
+
+def _behind_links(source: str, folder: str) -> str:
+    for _ in range(_MOST_LINKS):
+        if not source.startswith("./"):
+            break
+        path = Path(source)
+        parts = (*reversed(path.parents), path)
+        link = next((each for each in parts if os.path.islink(folder / each)), None)  # noqa: PTH114 - it never raises
+        if not link:
+            break
+        source = os.path.normpath(link.parent / (folder / link).readlink() / path.relative_to(link))
+        if not source.startswith("/"):
+            source = declared.relative(f"{folder}/{source}", folder)
+    return source

@@ -1,0 +1,47 @@
+"""The image of an adopted service. Its psql and pg_dump must fit the nodes."""
+
+import json
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from haop.application import compose_project, override_file, without_override
+from haop.application.override import Override
+from haop.docker.registry import tag_of
+from haop.model.config.spec import ClusterSpec, node_image
+from haop.project import Project, applied, locks
+from haop.system import state_file
+
+_CACHE = "service-image.json"
+
+
+def for_override(spec: ClusterSpec, declared: str | None) -> str | None:
+    """The image that haop's lines must name; None if the service declares, or builds, that of the nodes.
+
+    Then `docker compose pull`, `build` and `down --rmi` do what they did before the adoption.
+    """
+    image = node_image(spec)
+    if declared is None:
+        is_same = image.startswith("haop-adopted-")
+    else:
+        is_same = declared == image or ("@" not in declared and tag_of(declared) == tag_of(image))
+    return None if is_same else image
+
+
+def declared(own_project: Project, lines: Override) -> str | None:
+    """The image of the service without haop's lines; None if it is built. A changing command remembers the answer.
+
+    Raises:
+        HaopError: Compose cannot read the files.
+    """
+    project, cache = lines.project, own_project.state / _CACHE
+    paths = (*override_file.compose_files(lines), *(project.env_files or [f"{project.folder}/.env"]))
+    version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
+    with suppress(OSError, ValueError, KeyError):
+        if (known := json.loads(cache.read_bytes()))["files"] == version:
+            return str(known["image"]) if known["image"] else None
+    with tempfile.TemporaryDirectory() as private:
+        image = compose_project.image_of(without_override.service(lines, Path(private)))
+    if locks.COMMAND.command(own_project):
+        state_file.replace(cache, json.dumps({"files": version, "image": image}), durable=False)
+    return image

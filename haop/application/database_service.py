@@ -1,0 +1,124 @@
+"""Starts the adopted service, which leads the application to the primary, with an override that is up to date."""
+
+import os
+
+from haop.application import (
+    compose_project,
+    override_file,
+    override_record,
+    override_refresh,
+    override_text,
+    relocation,
+)
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.override import Override
+from haop.cluster import Cluster
+from haop.endpoint import adopted_service
+from haop.endpoint.config import PrimaryEndpoint
+from haop.endpoint.feature import FEATURE as ENDPOINT
+from haop.errors import CommandFailed
+from haop.model.service import State
+from haop.operations import render
+from haop.project import (
+    STATE,
+    claims,
+    identity,
+)
+from haop.project.records import ADOPTION
+from haop.system import state_file
+from haop.system.progress import Progress
+
+
+def lead_to(cluster: Cluster, progress: Progress) -> None:
+    """Let the lines name this cluster, and replace the service's container. Its clients wait for a primary."""
+    if (lines := override_record.override_of(cluster.project)) and override_file.is_written(lines):
+        override_refresh.provide_volume(cluster, progress)
+        with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
+            override_file.put(lines, override_refresh.text_for(cluster.project, lines))
+            with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
+                compose_project.start(lines.project, lines.service)
+
+
+def update_override(cluster: Cluster, progress: Progress) -> bool:
+    """Rewrite the lines in the Compose file if they are outdated; returns whether they were."""
+    project = cluster.project
+    if not ((lines := override_record.override_of(project)) and (before := override_file.read(lines))):
+        return False
+    current = _updated(cluster, lines, progress)
+    if current != lines:
+        override_record.save(project, current)
+    # A deployment may run from a new checkout each time, which has the lines as they were committed.
+    here = relocation.with_paths_in(project.root.parent, lines, project.root.name)
+    if here.file != lines.file and override_file.named_folder(here) == project.root:
+        _updated(cluster, here, progress)
+    return current.text != before
+
+
+def create(cluster: Cluster, progress: Progress) -> None:
+    """Create the container, so that a promotion only has to start it."""
+    if not ((lines := override_record.override_of(cluster.project)) and override_file.is_written(lines)):
+        return
+    override_refresh.provide_volume(cluster, progress)
+    found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
+    if update_override(cluster, progress) or not found or adopted_service.SETTINGS not in found["Config"]["Labels"]:
+        with progress.step(f"create the service {lines.service}"):
+            if found and found["State"]["Running"]:
+                ENDPOINT.stop(cluster)
+                compose_project.start(lines.project, lines.service)
+            else:
+                compose_project.create(lines.project, lines.service)
+
+
+def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None:
+    """Start the adopted service if it is stopped: only through it can haop see that the application works.
+
+    With `renews`, Compose also replaces a running container whose configuration has changed.
+    """
+    state, name = AdoptionRecord.read(cluster.project.root), PrimaryEndpoint.name
+    if not (state and state.override and override_file.is_written(state.override)):
+        return
+    if renews or cluster.runtime.state(name).state is not State.RUNNING:
+        restore_files(cluster, progress)
+        try:
+            _start_container(cluster, state.override, progress)
+        except CommandFailed:
+            # Not beforehand: new lines may need a pull or a build, and a promotion must not depend on a registry.
+            if not update_override(cluster, progress):
+                raise
+            _start_container(cluster, state.override, progress)
+
+
+def restore_files(cluster: Cluster, progress: Progress) -> None:
+    """Write this machine's files again, if they were overwritten from the other machine."""
+    project = cluster.project
+    if not identity.is_peer(project.records, identity.id_in(project.root)):
+        return
+    render.write_stack(cluster, progress)
+    if not (path := project.records / ADOPTION).exists():  # 0.3.0 kept it only in the folder, and in the applied copy
+        if not (content := cluster.runtime.applied_files().get(f"{STATE}/{ADOPTION}")):
+            return
+        state_file.replace(path, content)
+    if (state := AdoptionRecord.read(project.root)) and state.override and override_file.is_written(state.override):
+        override_file.put(state.override, state.override.text)
+
+
+def network(override: Override) -> str:
+    """A network of the application on which it reaches the service."""
+    found = compose_project.configuration(override.project, override.service)
+    own = (name for name in found["services"][override.service]["networks"] if name != override_text.NETWORK)
+    return str(found["networks"][next(own)]["name"])
+
+
+def _updated(cluster: Cluster, lines: Override, progress: Progress) -> Override:
+    current = override_refresh.current(cluster.project, lines)
+    if current.text != override_file.read(lines):
+        override_refresh.provide_volume(cluster, progress)
+        with progress.step(f"update haop's lines in {os.path.relpath(lines.file, cluster.project.root.parent)}"):
+            override_file.update(current)
+    return current
+
+
+def _start_container(cluster: Cluster, lines: Override, progress: Progress) -> None:
+    with progress.step(f"start {lines.service}"):
+        compose_project.start(lines.project, lines.service)
+        cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new container

@@ -1,0 +1,180 @@
+"""What an application's Compose files mount, in terms that are valid on each machine.
+
+A follower plans before it has these files. So Compose reads them with marks for the folder, the user's home and the
+project's name, and each machine puts in its own.
+"""
+
+import os
+import re
+import tempfile
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Self
+
+from haop.application import compose_project, without_override
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
+from haop.docker.containers import GUEST
+from haop.errors import CommandFailed
+
+PROJECT = "${COMPOSE_PROJECT_NAME}"
+# Both lead to /, so Compose finds the files that it reads through them.
+_FOLDER_MARK, _HOME_MARK = "/proc/self/root", "/proc/thread-self/root"
+_PROJECT_MARK = "haop-any-project"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclaredMount:
+    service: str
+    target: str
+    source: str  # Docker's name of a volume, or a path that begins with ".", "~" or "/"; "": an anonymous volume
+    key: str | None = None  # of a volume, in the Compose file
+    volume: str | None = None  # Docker's name of it, also if its source is a folder
+    is_external: bool = False
+    storage: str | None = None  # the driver or the file system of a volume that is no plain folder
+    is_file: bool = False  # a secret or a config
+
+    @property
+    def name(self) -> str:
+        return self.key or self.source or f"{self.target} of {self.service}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclaredProject:
+    project: str  # `PROJECT` if Compose names it after its folder
+    mounts: tuple[DeclaredMount, ...]
+    services: Mapping[str, Mapping[str, Any]]  # the configurations of all but adopted databases
+    database_image: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """The application on one machine."""
+
+    folder: str
+    project: str
+
+    @classmethod
+    def of(cls, project: ComposeProject) -> Self:
+        return cls(project.folder, project.name)
+
+    def named(self, text: str) -> str:
+        return text.replace(PROJECT, self.project)
+
+    def locate(self, source: str) -> str:
+        """What Compose makes of a mount's source here.
+
+        >>> [Site("/srv/shop", "shop").locate(each) for each in (".", "../media", "/data", f"{PROJECT}_uploads")]
+        ['/srv/shop', '/srv/media', '/data', 'shop_uploads']
+        """
+        source = self.named(source)
+        if source.startswith("~"):
+            return os.path.normpath(f"{Path.home()}/{source[1:]}")
+        if source.startswith((".", "/")):
+            return os.path.normpath(Path(self.folder, source))
+        return source
+
+    def real(self, source: str) -> str:
+        """As `locate`, without symbolic links."""
+        location = self.locate(source)
+        return os.path.realpath(location) if location.startswith("/") else location
+
+
+def read(lines: Override) -> DeclaredProject:
+    """Those of the user's own files, with all profiles.
+
+    Raises:
+        CommandFailed: Compose cannot read them.
+    """
+    config = _marked_configuration(lines)
+    folder, services = lines.project.folder, config["services"]
+    mounts = tuple(mount for name in services for mount in _mounts(config, name, folder))
+    others = {
+        name: {**each, "image": _unmarked(each.get("image") or f"{config['name']}-{name}")}
+        for name, each in services.items()
+        if name != lines.service and GUEST not in each.get("labels", {})
+    }
+    image = compose_project.image_of(services.get(lines.service, {}))
+    return DeclaredProject(project=_unmarked(config["name"]), mounts=mounts, services=others, database_image=image)
+
+
+def relative(path: str, folder: str) -> str:
+    """A path as a Compose file in that folder names it.
+
+    >>> [relative(each, "/srv/shop") for each in ("/srv/shop", "/srv/shop/.data", "/srv/media")]
+    ['.', './.data', '../media']
+    """
+    found = os.path.relpath(path, folder)
+    return found if found.partition("/")[0] in {".", ".."} else f"./{found}"
+
+
+def storage_of(driver: str | None, options: Mapping[str, str]) -> str | None:
+    """What keeps the files of a volume, unless that is a plain folder."""
+    if driver not in {None, "local"}:
+        return driver
+    return None if bound_folder(options) else options.get("type")
+
+
+def bound_folder(options: Mapping[str, str]) -> str | None:
+    return options.get("device") if re.search(r"(^|,)r?bind(,|$)", options.get("o", "")) else None
+
+
+def _marked_configuration(lines: Override) -> dict[str, Any]:
+    with tempfile.TemporaryDirectory() as private, without_override.project(lines, Path(private)) as own:
+        default = Path(private, "name.yaml")  # a name in the user's files or variables replaces it
+        default.write_text(f"name: {_PROJECT_MARK}\n", encoding="utf-8")
+        marked = replace(
+            own,
+            name="" if compose_project.has_default_name(own) else own.name,
+            folder=_FOLDER_MARK + own.folder,
+            files=[str(default), *(_FOLDER_MARK + file for file in own.files)],
+        )
+        variables = {"HOME": f"{_HOME_MARK}{Path.home()}"}
+        try:
+            return compose_project.configuration(marked, variables={**variables, "COMPOSE_PROFILES": "*"})
+        except CommandFailed:  # a profile that is never started may lack its env_file
+            compose_project.configuration(own)  # its error has no marks
+            return compose_project.configuration(marked, variables=variables)
+
+
+def _mounts(config: Mapping[str, Any], name: str, folder: str) -> Iterator[DeclaredMount]:
+    service = config["services"][name]
+    for each in service.get("volumes", ()):
+        mount = DeclaredMount(service=name, target=os.path.normpath(each["target"]), source="")
+        if each["type"] == "bind":
+            yield replace(mount, source=_portable(each["source"], folder))
+        elif each["type"] == "volume" and each.get("source"):
+            yield _of_volume(mount, each["source"], config["volumes"][each["source"]], folder)
+        elif each["type"] == "volume":
+            yield mount
+    for kind in ("secrets", "configs"):
+        for each in service.get(kind, ()):
+            if file := config[kind][each["source"]].get("file"):
+                yield DeclaredMount(service=name, target=each["source"], source=_portable(file, folder), is_file=True)
+
+
+def _of_volume(mount: DeclaredMount, key: str, volume: Mapping[str, Any], folder: str) -> DeclaredMount:
+    name, options = _unmarked(volume["name"]), volume.get("driver_opts", {})
+    device = bound_folder(options)
+    return replace(
+        mount,
+        source=_portable(device, folder) if device else name,
+        key=key,
+        volume=name,
+        is_external=bool(volume.get("external")),
+        storage=storage_of(volume.get("driver"), options),
+    )
+
+
+def _portable(path: str, folder: str) -> str:
+    path = os.path.normpath(Path(_FOLDER_MARK + folder, _unmarked(path)))
+    if path.startswith(_FOLDER_MARK):
+        return relative(path, _FOLDER_MARK + folder)
+    if path.startswith(_HOME_MARK):
+        return f"~/{os.path.relpath(path, f'{_HOME_MARK}{Path.home()}')}".removesuffix("/.")
+    return path
+
+
+def _unmarked(text: str) -> str:
+    return text.replace("$$", "$").replace(_PROJECT_MARK, PROJECT)

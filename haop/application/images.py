@@ -1,0 +1,38 @@
+"""Identifies an image by its content, because its name may mean another image on another machine."""
+
+import hashlib
+import json
+from dataclasses import dataclass
+
+from haop.docker import engine
+from haop.docker.containers import Containers
+from haop.project.running_services import Image
+
+# A new version may differ only in these. Labels do not count: Compose writes its project's name into them.
+_BEHAVIOUR = ("Cmd", "Entrypoint", "Env", "User", "WorkingDir")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceImage:
+    service: str
+    name: str  # it may contain `declared.PROJECT`
+    is_built: bool
+    theirs: Image | None
+
+
+def find(docker: Containers, *references: str) -> Image | None:
+    """The first of these images that this machine has."""
+    for name in filter(docker.has_image, references):
+        with engine.translate_errors("examine the image"):
+            found = docker.client.inspect_image(name)  # type: ignore[no-untyped-call]
+        content = [found["RootFS"].get("Layers"), *((found.get("Config") or {}).get(key) or None for key in _BEHAVIOUR)]
+        fingerprint = hashlib.sha256(json.dumps(content).encode()).hexdigest()
+        published, platform = tuple(found["RepoDigests"] or ()), f"{found['Os']}/{found['Architecture']}"
+        return Image(name=name, id=found["Id"], fingerprint=fingerprint, published=published, platform=platform)
+    return None
+
+
+def is_same(docker: Containers, name: str, image: Image) -> bool:
+    """Whether this machine has the other machine's image under that name."""
+    found = find(docker, name)
+    return found is not None and found.fingerprint == image.fingerprint

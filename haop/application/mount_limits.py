@@ -1,0 +1,149 @@
+"""What is never copied from or to this machine. Each machine decides that for itself."""
+
+import os
+import pwd
+import re
+import sys
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from haop.application import declared
+from haop.application.adoption_record import AdoptionRecord
+from haop.backup.config import archives
+from haop.docker.containers import IDENTITY, Containers
+from haop.docker.engine import translate_errors
+from haop.model.config.spec import ClusterSpec
+from haop.project.location import adopted_projects
+from haop.project.placement import HOMES
+
+_SYSTEM, _DATA, _OWN = "a system path", "the database's data", "haop's own"
+HOME = "a user's home"
+_SYSTEM_TREES = (
+    "/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/proc", "/run", "/sbin", "/snap", "/sys", "/usr",
+    "/var/lib/apt", "/var/lib/containerd", "/var/lib/containers", "/var/lib/docker", "/var/lib/dpkg", "/var/lib/rpm",
+    "/var/lib/systemd", "/var/log/journal", "/var/run", "/var/spool/cron",
+)  # fmt: skip
+# An application may have a folder in one of these.
+_SYSTEM_FOLDERS = ("/", "/home", "/opt", "/tmp", "/var", "/var/cache", "/var/lib", "/var/log", "/var/spool", "/var/tmp")  # noqa: S108 - only compared
+# They have a user's keys, or decide what runs as that user.
+_OF_A_HOME = (
+    ".aws", ".bash_aliases", ".bash_login", ".bash_logout", ".bash_profile", ".bashrc", ".cache", ".config", ".docker",
+    ".gitconfig", ".gnupg", ".kube", ".local", ".netrc", ".pam_environment", ".pgpass", ".profile", ".ssh", ".zlogin",
+    ".zprofile", ".zshenv", ".zshrc", "bin",
+)  # fmt: skip
+_FIRST_USER = 1000  # the home of a system account is its service's data
+_SHARED = re.compile(r"nfs4?|cifs|smb3|9p|afs|ceph|gfs2|lustre|ocfs2|virtiofs|fuse\.(?!mergerfs|gocryptfs|.*overlay).+")
+_VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]+")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MountLimits:
+    """Its paths have no symbolic links."""
+
+    folder: str  # of the Compose project
+    closed: Mapping[str, str]  # volumes, and paths with all below them; each with the reason
+    system: Collection[str]  # likewise, but the Compose folder may lie in one
+    homes: Collection[str]
+    volume_prefixes: tuple[str, ...]  # of the cluster's volumes, which may not exist yet
+    bound: Mapping[str, str]  # the existing volumes that stand for a folder
+
+    def why_not(self, location: str) -> str | None:
+        """Why a folder or a volume cannot be a place; None if it can."""
+        for each, reason in self.closed.items():
+            if is_in(location, each):
+                return reason
+        if not location.startswith("/"):
+            if not _VOLUME.fullmatch(location):
+                return "no name of a volume"
+            return _OWN if location.startswith(self.volume_prefixes) else None
+        if location in self.homes and location != self.folder:
+            return HOME
+        trees = [tree for tree in self.system if is_in(location, tree)]
+        if is_in(location, self.folder):
+            trees = [tree for tree in trees if not is_below(self.folder, tree)]
+        return _SYSTEM if trees or location in _SYSTEM_FOLDERS else None
+
+    def private(self, locations: Collection[str]) -> set[str]:
+        """The paths in these places that are left out."""
+        paths = {*self.closed, *self.system, *self.homes} - {self.folder}
+        if self.folder in self.homes:
+            hidden = (each for each in Path(self.folder).glob(".*") if not each.name.startswith((".env", ".dockeri")))
+            paths |= {*map(str, hidden)}
+        return inside(paths, locations)
+
+
+def examine(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimits:
+    """For the cluster in that folder, which need not exist yet."""
+    assert adoption.override
+    spec, folder = spec.whole or spec, os.path.realpath(adoption.override.project.folder)
+    docker_root, volumes = _ask_docker()
+    bound, closed = {}, dict(_shared_file_systems())
+    for volume in volumes:
+        name, options = volume["Name"], volume.get("Options") or {}
+        if device := declared.bound_folder(options):
+            bound[name] = os.path.realpath(device)
+        if storage := declared.storage_of(volume["Driver"], options):
+            closed[name] = other_storage(storage)
+        if IDENTITY in (volume.get("Labels") or {}):
+            closed[name] = _OWN
+    data = [adoption.taken.volume, *spec.application.volumes.values()]
+    data += [bound[each] for each in data if each in bound]
+    closed |= dict.fromkeys(_forms(data), _DATA)
+    closed |= dict.fromkeys(_forms([root, HOMES, *adopted_projects(Path(folder))]), _OWN)
+    closed |= dict.fromkeys(_forms(each.repository for each in archives(spec.sidecars).values()), "haop's backups")
+    homes = _forms([Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)])
+    of_homes = (Path(home, name) for home in homes for name in _OF_A_HOME)
+    return MountLimits(
+        folder=folder,
+        closed=closed,
+        system=_forms([*_SYSTEM_TREES, docker_root, sys.prefix, *of_homes]),
+        homes=homes,
+        volume_prefixes=(f"{spec.name}_", spec.application.endpoint_volume),
+        bound=bound,
+    )
+
+
+def other_storage(kind: str) -> str:
+    return "only in memory" if kind == "tmpfs" else f"on {kind}, which both machines may share"
+
+
+def is_in(path: str, folder: str) -> bool:
+    return path == folder or is_below(path, folder)
+
+
+def is_below(path: str, folder: str) -> bool:
+    return path.startswith(f"{folder}/")
+
+
+def inside(paths: Iterable[str], locations: Collection[str]) -> set[str]:
+    """The paths that lie in one of these places, and contain none."""
+    below = (path for path in paths if any(is_below(path, each) for each in locations))
+    return {path for path in below if not any(is_in(each, path) for each in locations)}
+
+
+def _forms(locations: Iterable[str | Path]) -> set[str]:
+    """Where each path leads, and the path itself if it is a link, which must not be replaced either."""
+    found = set()
+    for path in map(Path, locations):
+        if path.is_absolute():
+            found |= {os.path.realpath(path), str(Path(os.path.realpath(path.parent), path.name))}
+        else:
+            found.add(str(path))
+    return found
+
+
+def _ask_docker() -> tuple[str, list[dict[str, Any]]]:
+    client = Containers("", None).client
+    with translate_errors("list the volumes"):
+        return client.info()["DockerRootDir"], client.volumes()["Volumes"] or []
+
+
+def _shared_file_systems() -> Iterator[tuple[str, str]]:
+    with suppress(OSError):
+        for line in Path("/proc/self/mounts").read_text(encoding="utf-8", errors="replace").splitlines():
+            _, path, kind, *_ = line.split(" ")
+            if _SHARED.fullmatch(kind):
+                yield path.replace(r"\040", " "), other_storage(kind)

@@ -1,0 +1,32 @@
+"""Matches the names of mounts against the entries with which the user excludes mounts, or paths in them. Pure."""
+
+from collections.abc import Collection, Iterable
+
+COMPOSE_FOLDER = "."
+
+
+def is_excluded(name: str, exclude: Iterable[str]) -> bool:
+    """Whether `[follow] exclude` leaves out the whole place.
+
+    >>> [is_excluded(name, ["./data", "."]) for name in (".", "./data/cache", "./database", "data")]
+    [True, True, False, False]
+    """
+    return any(name == each or (each != COMPOSE_FOLDER and name.startswith(f"{each}/")) for each in exclude)
+
+
+def excluded_in(name: str, exclude: Iterable[str]) -> list[str]:
+    """The patterns of `[follow] exclude` for paths in that place, relative to it.
+
+    >>> excluded_in("./data", ["./data/*.log", "./logs", "data/tmp"])
+    ['*.log']
+    """
+    return [each.removeprefix(f"{name}/") for each in exclude if each.startswith(f"{name}/")]
+
+
+def unused_entries(exclude: Iterable[str], names: Collection[str]) -> list[str]:
+    """The entries of `[follow] exclude` that name neither one of these places nor a path in one.
+
+    >>> unused_entries(["./logs", "logs", "data/tmp", "/srv", "shop_data"], [".", "data", "/srv/media"])
+    ['logs', 'shop_data']
+    """
+    return [each for each in exclude if not any(is_excluded(n, [each]) or excluded_in(n, [each]) for n in names)]

@@ -1,0 +1,141 @@
+"""The lines that make the endpoint a service of the application's Compose project.
+
+They are a new override file, or are appended to one of the user's files as a YAML document of their own, which Compose
+merges like another file. The user's lines are unchanged. `start.py` chooses the file.
+"""
+
+import os
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from haop.application import compose_project, override_text
+from haop.application.markers import LINES
+from haop.application.override import Override
+from haop.errors import HaopError
+from haop.model.named_folder import folder_in
+from haop.project import STATE
+from haop.system import state_file
+
+
+def is_written(override: Override) -> bool:
+    """Whether the file contains the override; a new version of the file may have dropped it."""
+    return bool(read(override))
+
+
+def located(override: Override, root: Path) -> Override:
+    """The lines as the folder has them, if it does: a checkout may have them in another file than the recorded one."""
+    folder, files = Path(override.project.folder), [*override.project.files]
+    if not is_written(override) and (file := find(folder)):
+        is_read = str(file) in files or file in compose_project.override_files(
+            folder
+        )  # else it may be the user's backup of a file
+        if is_read:
+            copy = backup_path(str(file), root) if user_text(file).strip() else None
+            override = replace(override, file=str(file), copy=copy)
+    project = replace(override.project, files=compose_files(override))
+    return replace(override, project=project, text=read(override) or override.text)
+
+
+def compose_files(override: Override) -> list[str]:
+    """The files of its start, also if Compose chooses them."""
+    files = [*override.project.files]
+    if not files and (default := compose_project.default_file(Path(override.project.folder))):
+        files.append(str(default))
+    return [*dict.fromkeys([*files, override.file])]
+
+
+def backup_path(file: str, root: Path) -> str:
+    """Not next to the original: the file may contain passwords, and git would not ignore the copy's name."""
+    return str(root / STATE / f"{Path(file).name}.before-haop")
+
+
+def append(override: Override) -> None:
+    """Add the lines to their file. Raises `HaopError` if that was to be new, and is not."""
+    file = Path(override.file).resolve()
+    text = file.read_bytes() if file.exists() else b""
+    if not override.copy and text.strip():
+        raise HaopError(f"{file} was created meanwhile", hint="move it away")
+    if override.copy:
+        state_file.replace(Path(override.copy), text, mode=0o600)
+    _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
+
+
+def named_folder(override: Override) -> Path | None:
+    """The folder of haop's project that the lines in the file name; None without them."""
+    named = is_written(override) and folder_in(read(override))
+    return Path(override.project.folder, named) if named else None
+
+
+def update(override: Override) -> None:
+    """Replace the lines in the file by these.
+
+    Raises:
+        HaopError: Compose does not accept them; the file is unchanged.
+    """
+    before = read(override)
+    put(override, override.text)
+    try:
+        verified_service(override, "take your own changes out of these lines")
+    except BaseException:
+        put(override, before)
+        raise
+
+
+def is_for_hosts(override: Override) -> bool:
+    """Whether the lines in the file are those for a cluster over several hosts."""
+    return override_text.is_for_hosts(read(override))
+
+
+def put(override: Override, text: str) -> None:
+    """Replace the lines that the file has."""
+    file = Path(override.file).resolve()
+    if text != read(override):
+        _replace(file, LINES.sub(lambda _: text.encode(), file.read_bytes()))
+
+
+def find(folder: Path) -> Path | None:
+    """The Compose file of that folder that has haop's lines."""
+    return next(
+        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and LINES.search(file.read_bytes())), None
+    )
+
+
+def read(override: Override) -> str:
+    """The lines that the file has, if any."""
+    found = Path(override.file).is_file() and LINES.search(Path(override.file).read_bytes())
+    return found[0].decode() if found else ""
+
+
+def user_text(file: Path) -> bytes:
+    """What the user has written in that file."""
+    return LINES.sub(b"", file.read_bytes()) if file.exists() else b""
+
+
+def verified_service(override: Override, hint: str) -> Mapping[str, Any]:
+    try:
+        merged = compose_project.service(override.project, override.service)
+    except HaopError as error:
+        raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
+    if "io.haop.guest" not in merged.get("labels", {}):
+        raise HaopError(f"Compose ignores haop's lines in {override.file}", hint=hint)
+    return merged
+
+
+def remove(override: Override) -> None:
+    """Remove the override from its file, and keep the user's later additions. Idempotent."""
+    file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
+    if not file.exists():
+        return
+    text = LINES.sub(b"", file.read_bytes())
+    if not override.copy and not text.strip():
+        state_file.remove(file)
+    elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
+        _replace(file, copy.read_bytes())
+    else:
+        _replace(file, text)
+
+
+def _replace(file: Path, text: bytes) -> None:
+    state_file.replace(file, text, mode=file.stat().st_mode & 0o777 if file.exists() else 0o644)

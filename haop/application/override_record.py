@@ -1,0 +1,33 @@
+"""Stores which override, and so which Compose project, belongs to a cluster.
+
+On one machine the override is a part of `adopt.json`. A cluster over hosts has it in `.haop/service.json`, because the
+record of the adoption stays with the old cluster.
+"""
+
+from dataclasses import replace
+
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.override import Override
+from haop.project import Project
+from haop.project.record_file import RecordFile
+
+
+def hosts_record(project: Project) -> RecordFile[Override]:
+    return RecordFile(
+        project.state / "service.json", Override, "delete it; then in the application's folder: haop join"
+    )
+
+
+def override_of(project: Project) -> Override | None:
+    """The lines with which the application on this machine uses that cluster."""
+    if project.spec.hosts:
+        return hosts_record(project).read() if project.spec.application.service else None
+    return state.override if (state := AdoptionRecord.read(project.root)) else None
+
+
+def save(project: Project, lines: Override) -> None:
+    """Store them for `lines_of`."""
+    if project.spec.hosts:
+        hosts_record(project).write(lines)
+    elif state := AdoptionRecord.read(project.root):
+        replace(state, override=lines).save(project.root)

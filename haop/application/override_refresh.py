@@ -1,0 +1,43 @@
+"""Keeps haop's lines in a Compose file as their cluster needs them: their form, the image, and the settings."""
+
+from dataclasses import replace
+
+from haop.application import (
+    database_image,
+    override_file,
+    override_text,
+    relocation,
+)
+from haop.application.override import Override
+from haop.cluster import Cluster
+from haop.endpoint import running
+from haop.operations import render
+from haop.operations.apply import apply
+from haop.project import Project, load
+from haop.system.progress import Progress
+
+
+def current(project: Project, lines: Override) -> Override:
+    """The lines for this cluster: those of the file, with the user's edits, or else the recorded ones.
+
+    Raises:
+        HaopError: Compose cannot read the application's files.
+    """
+    text = override_file.read(lines) or lines.text
+    needed = database_image.for_override(project.spec, database_image.declared(project, lines))
+    return replace(lines, text=override_text.for_cluster(text, project.spec, needed))
+
+
+def provide_volume(cluster: Cluster, progress: Progress) -> None:
+    """Fill the volume that the lines name, if it was removed, or if only an earlier release has run the cluster."""
+    if running.has_service_files(cluster):
+        return
+    if cluster.project.spec.hosts:
+        render.write_stack(cluster, progress, is_urgent=True)
+    else:
+        apply(cluster if cluster.project.is_applied else Cluster.of(load(cluster.project.root)), progress)
+    running.provide_service(cluster, only_here=True)
+
+
+def text_for(project: Project, lines: Override) -> str:
+    return relocation.with_project_folder(current(project, lines), project.root).text

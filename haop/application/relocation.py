@@ -1,0 +1,108 @@
+"""Adapts paths and the Compose project's name to a folder that was renamed, or copied to another machine."""
+
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from haop.application import compose_project, override_file, override_text
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
+from haop.errors import HaopError, Refused
+from haop.project import CONFIG, STATE, toml_text
+
+
+def has_moved(lines: Override, root: Path) -> bool:
+    """Whether the application's folder has another path; not if this is a copy of it."""
+    here = replace(lines, file=moved_path(lines.file, lines.project.folder, str(root.parent)))
+    return (
+        not Path(lines.project.folder, root.name, CONFIG).exists() and here != lines and override_file.is_written(here)
+    )
+
+
+def after_rename(root: Path, lines: Override) -> Override:
+    """With the paths and the project's name of the folder that holds `root`. Changes nothing."""
+    old, new = lines.project.folder, str(root.parent)
+    project = replace(
+        lines.project,
+        folder=new,
+        files=[moved_path(file, old, new) for file in lines.project.files],
+        env_files=[moved_path(file, old, new) for file in lines.project.env_files],
+    )
+    if compose_project.has_default_name(lines.project):
+        try:
+            project = replace(project, name=compose_project.default_name(project))
+        except HaopError as error:
+            hint = "set the variables that `docker compose config` needs in this shell"
+            raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
+    return replace(
+        lines,
+        project=project,
+        file=moved_path(lines.file, old, new),
+        copy=lines.copy and moved_path(lines.copy, old, new),
+    )
+
+
+def relocated_config(text: str, old: ComposeProject, new: ComposeProject, networks: Sequence[str]) -> str:
+    """A `haop.toml` with the paths and the networks that the application's project has in another folder."""
+    document = _with_moved_paths(toml_text.parse(text), old.folder, new.folder)
+    compose = document.get("compose", {})
+    if written := compose.get("networks"):
+        successors = {network: re.sub(f"^{old.name}_", f"{new.name}_", network) for network in networks}
+        compose["networks"] = [successors.get(network, network) for network in written]
+    return toml_text.with_document(text, document)
+
+
+def moved_path(path: str, old: str, new: str) -> str:
+    return str(Path(new, os.path.relpath(path, old))) if Path(path).is_relative_to(old) else path
+
+
+def write_names(override: Override, root: Path) -> Override:
+    """Let the lines in the file name this folder of haop's project, and the Compose project's present name."""
+
+    def renamed(text: str) -> str:
+        return override_text.with_project(_text_with_folder(text, override, root), override.project.name)
+
+    override_file.put(override, renamed(override_file.read(override)))
+    return replace(override, text=renamed(override.text))
+
+
+def with_project_folder(override: Override, root: Path) -> Override:
+    """With lines that name this folder of haop's project. The file does not change."""
+    return replace(override, text=_text_with_folder(override.text, override, root))
+
+
+def with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
+    """The lines in a copy of the application's folder."""
+
+    def here(path: str) -> str:
+        return moved_path(path, there.project.folder, str(folder))
+
+    project = replace(
+        there.project,
+        folder=str(folder),
+        files=[here(file) for file in there.project.files],
+        env_files=[here(file) for file in there.project.env_files],
+    )
+    saved = None
+    if there.copy:
+        saved = str(folder / project_folder / STATE / Path(there.copy).name)
+    return replace(there, project=project, file=here(there.file), copy=saved)
+
+
+def _with_moved_paths(value: Any, old: str, new: str) -> Any:
+    """A part of a document, with the new folder in each string that begins as a path in the old one."""
+    if isinstance(value, dict):
+        return {key: _with_moved_paths(each, old, new) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_with_moved_paths(each, old, new) for each in value]
+    if isinstance(value, str) and value.startswith(f"{old}/"):
+        return new + value.removeprefix(old)
+    return value
+
+
+def _text_with_folder(text: str, override: Override, root: Path) -> str:
+    folder = os.path.relpath(root, Path(override.project.folder).resolve())
+    return override_text.with_folder(text, folder, override.service)

@@ -1,0 +1,34 @@
+"""Reads the Compose project as the user has written it, without haop's override."""
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from haop.application import compose_project, override_file
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
+
+
+def service(override: Override, private: Path) -> Mapping[str, Any]:
+    """The service as the user's own files declare it."""
+    merged = configuration(override, private, override.service)
+    return {**merged["services"][override.service], "volumes": compose_project.mounts(merged, override.service)}
+
+
+def configuration(override: Override, private: Path, *services: str) -> dict[str, Any]:
+    """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
+    with project(override, private) as own:
+        return compose_project.configuration(own, *services)
+
+
+@contextmanager
+def project(override: Override, private: Path) -> Iterator[ComposeProject]:
+    """The project of the user's own files, for the duration of the block."""
+    file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
+    text = override_file.user_text(file)
+    files = [str(own) if each == override.file else each for each in override_file.compose_files(override)]
+    with compose_project.private_file(own, text.decode() if text.strip() else "services: {}"):
+        yield replace(override.project, files=files)

@@ -1,0 +1,29 @@
+"""`haop acknowledge` for the deletions that the follower holds back. It works on either machine."""
+
+import time
+
+from haop.cluster import Cluster
+from haop.file_sync import containers
+from haop.file_sync.findings import printable
+from haop.file_sync.synced_mounts import KEPT_DAYS
+from haop.project import Project, file_sync_status, pairing
+from haop.project.audit import record
+from haop.system.progress import NO_PROGRESS
+from haop.system.tolerance import tolerated
+
+
+def acknowledge(project: Project) -> list[str]:
+    """Let the follower's next round delete the files that `haop status` names. Returns a line for each mount."""
+    contact = pairing.contact(project.records)
+    report = contact.files(time.time()) if contact and not contact.is_silent else None
+    if not (report and report.state.held):
+        return []
+    file_sync_status.acknowledge(project.records, report.state.held)
+    lost = [f"{each.files} files of {printable(each.place)}" for each in report.state.held]
+    record(project, "acknowledge", f"lost: {'; '.join(lost)}")
+    if containers.task_of(project):
+        with tolerated("a later round deletes the files"):
+            containers.sync_now(Cluster.of(project), NO_PROGRESS)
+    kept = f"the follower keeps them for {KEPT_DAYS} days in {printable(report.container)}:/store/kept"
+    cache = "if they were young, as in a cache, the next such deletion needs no acknowledgement"
+    return [f"{each}; {kept}; {cache}" for each in lost]

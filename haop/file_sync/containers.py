@@ -1,0 +1,190 @@
+"""Runs the copy's container on a follower, and lets a command wait for a round."""
+
+import fcntl
+import hashlib
+import json
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
+
+from haop.application.adoption_record import AdoptionRecord
+from haop.cluster import Cluster
+from haop.docker import file_workers, volumes
+from haop.docker.containers import GUEST, IDENTITY, Containers
+from haop.errors import HaopError, Refused
+from haop.file_sync import container_mounts, synced_mounts
+from haop.file_sync.protocol import LAST, REQUEST, STORE, TASK, SyncTask
+from haop.guard.config import image, time_scale
+from haop.model.config.sidecar import LINK
+from haop.peer.settings import RECORDS, link_of
+from haop.project import Project, file_sync_status, pairing
+from haop.project.file_sync_status import FileSyncStatus, Obstacle
+from haop.project.pairing import Stage
+from haop.project.record_file import RecordFile
+from haop.system import package, state_file
+from haop.system.progress import Progress, Work
+from haop.system.waiting import wait_until
+
+_VOLUME = "haop_files"
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID")  # the last one for folders with setgid
+_PROJECT = "com.docker.compose.project"
+_STALLED_SECONDS = 180.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Served:
+    term: int  # the last one in which this machine was the source
+    since: float = 0
+
+
+def task_of(project: Project) -> SyncTask | None:
+    """None unless this machine is to receive files."""
+    own, link = pairing.read(project.records), link_of(project.spec)
+    if not (own and own.stage is Stage.FOLLOWER and own.peer_certificate and link and link.peer):
+        return None
+    if not (chosen := synced_mounts.active(project)):
+        return None
+    adoption, served = AdoptionRecord.read(project.root), _served(project).read()
+    lines = adoption.override if adoption else None
+    return SyncTask(
+        host=link.peer.host,
+        port=link.peer.port,
+        term=own.term,
+        user=chosen.user,
+        group=chosen.group,
+        places=container_mounts.current(project, chosen),
+        served_term=served.term if served else None,
+        served_since=served.since if served else 0,
+        lines_file=lines.file if lines else "",
+        lines=lines.text if lines else "",
+    )
+
+
+def note_role(project: Project) -> None:
+    """Remember that the application may change the files here: after a hand-over these are no edits of the user."""
+    own = pairing.read(project.records)
+    if own and own.stage.claims_writes:
+        served = _served(project).read()
+        if not served or served.term != own.term:
+            _served(project).write(_Served(own.term, time.time()))
+
+
+def reconcile(cluster: Cluster) -> None:
+    """Start, replace or remove the container, as the role and the settings ask."""
+    project, docker = cluster.project, cluster.runtime.containers(LINK)
+    name = file_sync_status.container_name(project.spec.name)
+    with _locked(project):
+        if not (task := task_of(project)):
+            file_workers.stop(docker, name)
+            note_role(project)
+            return
+        version = hashlib.sha256(f"{task} {project.records} {package.digest()}".encode()).hexdigest()[:16]
+        running = file_workers.running_version(docker, name)
+        if running == version or (running and not docker.has_image(image()["image"])):  # `haop up` builds it
+            return
+        file_workers.stop(docker, name)
+        state = replace(file_sync_status.resumed(project.records, task.term), work="")
+        if task.served_term is not None and not state.copied_at and (writers := _writers(project, docker, task)):
+            problem = f"the application still runs on the follower: {', '.join(writers)}"
+            file_sync_status.write(project.records, replace(state, obstacle=Obstacle.APPLICATION, problem=problem))
+            return
+        file_sync_status.write(project.records, replace(state, obstacle=None, problem=None))
+        try:
+            _start(project, docker, task, version)
+        except HaopError as error:
+            file_sync_status.write(project.records, replace(state, obstacle=Obstacle.OTHER, problem=error.message))
+            raise
+
+
+def set_aside_warning(project: Project) -> str:
+    """For a command that ends the copy, after which `haop status` no longer names the files that were set aside."""
+    volume = f"{project.spec.name}_{_VOLUME}"
+    return f"files that only this machine had are in set-aside/ of the volume {volume}; a prune of volumes deletes them"
+
+
+def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> FileSyncStatus:
+    """Wait for a whole round that begins after this call. The last one before a promotion compares checksums, too.
+
+    Raises:
+        HaopError: it is not complete.
+    """
+    project, word = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
+    if not task_of(project):
+        raise Refused("this machine receives no files", hint="on the follower: haop follow --files")
+    name = file_sync_status.container_name(project.spec.name)
+    seen: dict[str, int] = {}
+
+    def ended() -> FileSyncStatus | None:
+        state = file_sync_status.read(project.records)
+        return state if state and (state.answered == word or state.obstacle is Obstacle.APPLICATION) else None
+
+    def work() -> Iterator[Work]:
+        if (state := file_sync_status.read(project.records)) and state.work:
+            yield Work("files", seen.setdefault(f"{state.work} {state.advanced_at}", len(seen)), state.work)
+
+    with progress.step("copy the application's files"):
+        state_file.replace(project.records / REQUEST, word, durable=False)
+        reconcile(cluster)
+        hint = f"see why: docker logs {name}"
+        state = wait_until(ended, deadline=_STALLED_SECONDS, waiting_for="the files", hint=hint, progress=work)
+        if state.obstacle:
+            raise HaopError(f"not all files were copied: {state.problem}", hint=_HINTS[state.obstacle])
+    return state
+
+
+_HINTS = {
+    Obstacle.SOURCE: "see haop status on the source; then repeat the command",
+    Obstacle.DISK: "make room on this machine, or add to exclude under [follow]; then repeat the command",
+    Obstacle.APPLICATION: "stop it on this machine; then repeat the command",
+    Obstacle.OTHER: "remove the cause, or add that path to exclude under [follow]; then repeat the command",
+}
+
+
+def _start(project: Project, docker: Containers, task: SyncTask, version: str) -> None:
+    chosen, store = synced_mounts.active(project), f"{docker.project}_{_VOLUME}"
+    assert chosen
+    mounted = {place.mount: place.mount_point for place in task.places}
+    for place in chosen.places:
+        if place.is_volume and place.location in mounted:
+            file_workers.ensure_volume(docker, place.location, place.labels)
+    labels = {_PROJECT: docker.project, "com.docker.compose.volume": _VOLUME, IDENTITY: docker.identity or ""}
+    file_workers.ensure_volume(docker, store, labels)
+    link = str(project.records / pairing.FOLDER)
+    worker = file_workers.Worker(
+        name=file_sync_status.container_name(project.spec.name),
+        image=image()["image"],
+        argv=("python3", "-PBu", "-m", "haop.follow.application.receiver"),
+        capabilities=_CAPABILITIES,
+        network="bridge",
+        writable={**mounted, store: STORE, link: f"{RECORDS}/{pairing.FOLDER}"},
+        required=(chosen.folder, link),  # after a rename or a loss, the copy would go on in a new folder of root's
+        environment={"PYTHONPATH": f"{STORE}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **time_scale()},
+        version=version,
+    )
+    file_workers.create(docker, worker)
+    files = {package.ARCHIVE: package.archive(), TASK: json.dumps(asdict(task)).encode()}
+    file_workers.put(docker, worker.name, STORE, files)
+    file_workers.start(docker, worker.name)
+
+
+def _writers(project: Project, docker: Containers, task: SyncTask) -> list[str]:
+    """The application's running containers that can change a place."""
+    adoption = AdoptionRecord.read(project.root)
+    stack = adoption.override.project.name if adoption and adoption.override else ""
+    found = (each for place in task.places for each in volumes.writers(docker.client, place.location))
+    own = (each for each in found if each["Labels"].get(_PROJECT) == stack and GUEST not in each["Labels"])
+    return sorted({each["Names"][0].lstrip("/") for each in own})
+
+
+def _served(project: Project) -> RecordFile[_Served]:
+    return RecordFile(project.records / "served.json", _Served, "delete it")
+
+
+@contextmanager
+def _locked(project: Project) -> Iterator[None]:
+    """Else the guard could start the container just after a promotion has removed it."""
+    with (project.records / ".files-lock").open("a") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield

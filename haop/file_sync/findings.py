@@ -1,0 +1,169 @@
+"""What `haop status` and `haop promote` say of the copy of the application's files, on either machine. Pure.
+
+A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
+"""
+
+from collections.abc import Iterator, Sequence
+from shlex import quote
+
+from haop.file_sync.synced_mounts import KEPT_DAYS
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
+from haop.model.text import elapsed_seconds, one_line, shortened
+from haop.project.file_sync_status import FilesReport, FileSyncStatus, Obstacle
+from haop.project.pairing import Pairing, Stage
+
+OLD_SECONDS = 120  # four rounds
+_LONG_ROUND_SECONDS = 600  # the same limit while a round advances, as after a large upload
+_MOST_NAMES = 5
+
+
+def is_old(state: FileSyncStatus, now: float) -> bool:
+    """A first copy may take as long as it advances."""
+    is_advancing = not state.obstacle and now - state.advanced_at < OLD_SECONDS
+    if state.copied_at is None:
+        return now - state.since > OLD_SECONDS and not is_advancing
+    return now - state.copied_at > (_LONG_ROUND_SECONDS if is_advancing else OLD_SECONDS)
+
+
+def too_old(own: Pairing, report: FilesReport) -> Finding:
+    state, follower = report.state, _follower(own)
+    if (age := state.age_seconds(report.at)) is None:
+        message = f"{follower} has no complete copy of the application's files"
+    else:
+        message = f"the application's files on {follower} are {elapsed_seconds(age)} old"
+    if state.problem:
+        message += f": {printable(state.problem)}"
+    return Finding(code="files-old", severity=Severity.WARNING, message=message, hint=_way_out(own, report))
+
+
+def problems(own: Pairing, report: FilesReport) -> Iterator[Finding]:
+    """The findings that raise an alert, and fail `haop drill follower`."""
+    state, follower = report.state, _follower(own)
+    if is_old(state, report.at):
+        yield too_old(own, report)
+    elif busy := [path for path, since in state.busy.items() if report.at - since > _LONG_ROUND_SECONDS]:
+        hint = Hint(
+            "write a copy beside such a file regularly, with sqlite3's .backup, for use after a promotion; "
+            "list the file itself under exclude in [follow], delete it on the follower, then: haop up",
+            "up",
+        )
+        yield Finding(code="files-old", severity=Severity.WARNING, message=_busy(busy, follower), hint=hint)
+    if state.held:
+        rescues = (
+            f"{each.files} of {printable(each.place)}: "
+            f"docker cp {quote(printable(f'{report.container}:{each.path}/.'))} ~/rescued-{each.at:.0f}-{number}"
+            for number, each in enumerate(state.held, 1)
+        )
+        yield Finding(
+            code="files-deletion-held",
+            severity=Severity.WARNING,
+            message=_held(state, follower),
+            hint="if all of that was intended: haop acknowledge; otherwise check the source's mounts, "
+            f"or get the files on {follower}, and put them back on the source; {'; '.join(rescues)}",
+        )
+
+
+def differences(state: FileSyncStatus) -> Iterator[str]:
+    """For a promotion: say which files of this machine are not those of the source."""
+    if state.edited:
+        yield _edited(state, "this machine")
+    if state.held:
+        yield f"{_held(state, 'this machine')}; the application will have those files again"
+    if emptied := _emptied(state, "this machine"):
+        yield emptied
+    if state.busy:
+        yield _busy([*state.busy], "this machine")
+
+
+def notes(own: Pairing, report: FilesReport) -> Iterator[Finding]:
+    """Where the follower's files differ from the source's on purpose."""
+    state, follower = report.state, _follower(own)
+    if state.edited:
+        advice = (
+            "if the source lacks one that the application needs, copy it there; "
+            f"to get the source's version, delete the file on {follower}; or list it under exclude in [follow]"
+        )
+        yield Finding(code="files-edited", severity=Severity.INFO, message=f"{_edited(state, follower)}; {advice}")
+    if emptied := _emptied(state, follower):
+        message = (
+            f"{emptied}; check the source's mounts; "
+            f"if that is intended, delete the files on {follower}, or list the place under exclude in [follow]"
+        )
+        yield Finding(code="files-emptied", severity=Severity.INFO, message=message)
+    if state.cleared:
+        message = (
+            f"most files of {listed(state.cleared, len(state.cleared))} were deleted; {follower} keeps them for "
+            f"{KEPT_DAYS} days in {printable(report.container)}:/store/kept"
+        )
+        yield Finding(code="files-cleared", severity=Severity.INFO, message=message)
+    if state.set_aside:
+        container, folder = printable(report.container), printable(state.set_aside[0])
+        message = (
+            f"files that only {follower} had were set aside in {listed(state.set_aside, len(state.set_aside))}; "
+            f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} ~/ ; "
+            f"then delete it: docker exec {quote(container)} rm -r {quote(folder)}"
+        )
+        yield Finding(code="files-set-aside", severity=Severity.INFO, message=message)
+
+
+def _edited(state: FileSyncStatus, machine: str) -> str:
+    return f"files that were changed or added on {machine} are kept: {listed(state.edited, state.edited_count)}"
+
+
+def _emptied(state: FileSyncStatus, machine: str) -> str | None:
+    names = [name for name in state.emptied if name not in {each.place for each in state.held}]
+    places = listed(names, len(names))
+    return f"{machine} keeps the files of places that are empty or missing on the source: {places}" if places else None
+
+
+def _held(state: FileSyncStatus, machine: str) -> str:
+    """Without numbers: each change of this text sends the alert again."""
+    places = ", ".join(printable(each.place) for each in state.held)
+    return f"most files of {places} are gone on the source, and {machine} still has them"
+
+
+def _busy(paths: Sequence[str], machine: str) -> str:
+    return f"{machine} has no exact copy of SQLite files that change too fast: {listed(paths, len(paths))}"
+
+
+def _way_out(own: Pairing, report: FilesReport) -> str:
+    """The texts name both machines, because an alert is read on neither."""
+    follower = _follower(own)
+    source = own.peer if own.stage is Stage.FOLLOWER else "the source"
+    log = f"docker logs {quote(printable(report.container))}"
+    exclude = Hint("list it under exclude in [follow], then: haop up", "up")
+    match report.state.obstacle:
+        case Obstacle.SOURCE:
+            return Hint(
+                f"on {source}, with the same version of haop: haop up; if that does not help, on {follower}: "
+                "haop follow --files",
+                "up",
+            )
+        case Obstacle.DISK:
+            kept = f"docker exec {quote(printable(report.container))} du -h -d 1 /store/kept"
+            room = f"make room on the disk of {follower}; deleted files take some, too: {kept}"
+            return f"{room}; to go without a folder or volume, " + exclude
+        case Obstacle.APPLICATION:
+            return f"stop the application's containers on {follower}: docker compose stop SERVICE"
+        case Obstacle.OTHER:
+            return f"see the cause on {follower}: {log}; to go without a file that cannot be copied, " + exclude
+    if report.at - report.state.advanced_at < OLD_SECONDS:
+        return "the copy is running: wait for it; to go without a large folder or volume, " + exclude
+    return Hint(f"start the copy on {follower}: haop up; if that does not help: haop follow --files; see: {log}", "up")
+
+
+def _follower(own: Pairing) -> str:
+    return "this follower" if own.stage is Stage.FOLLOWER else f"the follower {own.peer}"
+
+
+def listed(names: Sequence[str], count: int) -> str:
+    """The first of `count` names, for display."""
+    shown = names[:_MOST_NAMES]
+    text = ", ".join(map(printable, shown))
+    return f"{text} and {count - len(shown)} more" if count > len(shown) else text
+
+
+def printable(text: str) -> str:
+    """Make a file's name safe for a terminal: users choose it, and it need not even be UTF-8."""
+    return one_line(shortened(text.encode(errors="backslashreplace").decode()))

@@ -1,0 +1,85 @@
+"""The files of a place on the follower. No symbolic link is followed."""
+
+import os
+import stat
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+
+from haop.application.mount_names import COMPOSE_FOLDER
+from haop.errors import HaopError
+from haop.file_sync import compose_files, rsync
+from haop.file_sync.protocol import ContainerMount
+from haop.project import CONFIG
+
+
+class LocalFiles:
+    def __init__(self, place: ContainerMount, lines_file: str) -> None:
+        self.folder = Path(place.path)
+        self._place = place
+        self.is_compose_folder = place.name == COMPOSE_FOLDER
+        self.lines_file = lines_file.removeprefix(f"{place.location}/")  # absolute if it is in another place
+
+    def create(self) -> None:
+        if self.folder.resolve() != self.folder:
+            raise HaopError("it is behind a symbolic link on the follower")
+        self.folder.mkdir(parents=True, exist_ok=True)
+
+    def require_project(self) -> None:
+        """After a rename Docker makes the Compose folder anew, with only the folders that a node mounts."""
+        if not any(map(os.path.isfile, (*self.folder.iterdir(), *self.folder.glob(f"*/{CONFIG}")))):
+            raise HaopError(f"{self._place.location} is empty on the follower; after a rename, run haop up there")
+
+    def require_inside(self, path: str) -> None:
+        """Besides rsync's own check, because the source chooses the names."""
+        is_skipped = any(f"{path}/".startswith(f"{each}/") for each in self._place.skipped)
+        if is_skipped or {"", ".", ".."} & set(path.split("/")):
+            raise HaopError(f"the source has offered a path outside it: {path}")
+
+    def surrounds_skipped(self, path: str) -> bool:
+        """Whether this folder has the database or another place in it."""
+        return any(each.startswith(f"{path}/") and self.status(each) for each in self._place.skipped)
+
+    def status(self, path: str) -> os.stat_result | None:
+        """None if it is missing, or behind a link."""
+        with suppress(OSError):
+            found = (self.folder / path).lstat()
+            if not any((self.folder / each).is_symlink() for each in PurePosixPath(path).parents[:-1]):
+                return found
+        return None
+
+    def is_file(self, path: str) -> bool:
+        found = self.status(path)
+        return bool(found and stat.S_ISREG(found.st_mode))
+
+    def holes(self, path: str) -> int:
+        """The bytes of a sparse file that take no room on the disk."""
+        found = self.status(path)
+        return max(0, found.st_size - found.st_blocks * 512) if found else 0
+
+    def move_in(self, file: Path, path: str) -> None:
+        """Rename a file of the same file system to this path."""
+        if (parent := (self.folder / path).parent).resolve() != parent:
+            raise HaopError(f"{path} is behind a symbolic link on the follower")
+        file.replace(self.folder / path)
+
+    def may_have_lines(self, path: str, size: int) -> bool:
+        """Another place may have a Compose file as an upload, which must stay as it is."""
+        is_compose_file = self.is_compose_folder and path.endswith(compose_files.SUFFIXES)
+        return (is_compose_file or path == self.lines_file) and size <= compose_files.LARGEST_BYTES
+
+    def text(self, path: str) -> bytes | None:
+        """That of a file which may have haop's lines."""
+        found = self.status(path)
+        if found and stat.S_ISREG(found.st_mode) and self.may_have_lines(path, found.st_size):
+            return (self.folder / path).read_bytes()
+        return None
+
+    def version(self, path: str) -> str | None:
+        """It changes with each edit; None if the file is missing."""
+        if not (found := self.status(path)):
+            return None
+        if stat.S_ISDIR(found.st_mode):
+            return rsync.FOLDER
+        if self.may_have_lines(path, found.st_size) and (text := self.text(path)) is not None:
+            return compose_files.version(text)
+        return f"{found.st_size} {rsync.modified(found)}"

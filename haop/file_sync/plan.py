@@ -1,0 +1,210 @@
+"""The follower decides which of the source's places it copies, and where. Changes nothing."""
+
+import os
+import shutil
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from haop.application import declared, override_file
+from haop.application.data_mounts import OF_DATABASE, UNDECLARED, DataMount
+from haop.application.declared import DeclaredMount, Site
+from haop.application.mount_limits import MountLimits
+from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
+from haop.application.override import Override
+from haop.errors import CommandFailed, HaopError, Refused
+from haop.file_sync import disk_space, private_parents, recording
+from haop.file_sync.findings import listed
+from haop.file_sync.sizes import Size, nearest_visible
+from haop.file_sync.survey import Survey
+from haop.file_sync.synced_mounts import KEPT_DAYS, SyncedMounts
+from haop.model.text import size
+
+_EXCLUDED, _NEW = "excluded", "new; to add it: haop follow --files"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SyncPlan:
+    survey: Survey
+    record: SyncedMounts
+    exclude: tuple[str, ...]  # of both machines
+    omitted: Mapping[str, str]  # by name, with the reason
+    earlier: SyncedMounts | None
+    sizes: Mapping[str, Size]
+    present: Mapping[str, Size] = field(default_factory=dict)  # what this machine has in these places
+
+    @property
+    def chosen(self) -> dict[str, bool]:
+        return {each.name: each.maps_operator for each in self.record.places}
+
+    def brings(self, location: str) -> bool:
+        """Whether the copy has this path or volume of the follower."""
+        if not location.startswith("/"):
+            return self.record.includes(location)
+        path = os.path.realpath(location)
+        if is_excluded(declared.relative(path, self.record.folder), self.exclude):
+            return False
+        return self.record.includes(path)
+
+
+def make(
+    survey: Survey,
+    lines: Override,
+    limit: MountLimits,
+    measure: Callable[[Sequence[str]], Mapping[str, Size]],
+    *,
+    exclude: tuple[str, ...],
+    earlier: SyncedMounts | None,
+    shares_engine: bool,
+    adds_places: bool,
+) -> SyncPlan:
+    """Choose the places.
+
+    Args:
+        survey: of the source.
+        lines: of this machine; their files may be missing.
+        limit: of this machine.
+        measure: asks the source for the sizes of these places.
+        exclude: that of both machines.
+        earlier: this machine's record, if it has one.
+        shares_engine: whether the source runs on this machine's Docker.
+        adds_places: whether places that `earlier` lacks are copied, too. The source alone must not decide that.
+    """
+    site, own = Site.of(lines.project), _own_sources(lines)
+    taken = {each.location: "the same place on both machines" for each in survey.places if shares_engine}
+    found, omitted, declined = [], dict(survey.omitted), {}
+    for each in survey.places:
+        name, location = each.mount.name, _location(each, own, site, limit)
+        found.append(
+            recording.synced_mount(each.mount, location, site, maps_operator=_maps_operator(each, survey, earlier))
+        )
+        if is_excluded(name, exclude):
+            omitted[name] = _EXCLUDED
+        elif why := limit.why_not(location):
+            declined[name] = f"here, {location} is {why}"
+        elif location in taken:
+            declined[name] = taken[location]
+        elif earlier and not adds_places and not earlier.has(name, location):
+            omitted[name] = _NEW
+        else:
+            taken[location] = f"here the same as {name}"
+    names = [each.name for each in found if each.name not in omitted | declined]
+    sizes = measure(names)
+    files = [name for name in names if not sizes[name].is_folder]
+    omitted |= declined | dict.fromkeys(files, "no folder")
+    lasting = [name for name, why in omitted.items() if why not in {_EXCLUDED, _NEW, OF_DATABASE, UNDECLARED}]
+    lasting += [name for name in (earlier.declined if earlier else ()) if omitted.get(name) == _NEW]
+    record = recording.new_record([each for each in found if each.name not in files], names, limit, lasting, survey)
+    return SyncPlan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)
+
+
+def require_disk(plan: SyncPlan, docker_root: str, clone: Mapping[str, int]) -> None:
+    """Raise `Refused` unless each disk has room for its places, and for the bytes that the clone needs at a path."""
+    needs = [*clone.items()]
+    for each in plan.record.places:
+        missing = plan.sizes[each.name].on_disk - plan.present.get(each.name, Size()).on_disk
+        if missing > 0:
+            needs.append((docker_root if each.is_volume else each.location, missing))
+    by_disk: dict[int, list[tuple[str, int]]] = defaultdict(list)
+    for path, count in needs:
+        by_disk[Path(nearest_visible(path)).stat().st_dev].append((path, count))
+    for parts in by_disk.values():
+        path = parts[-1][0]
+        total, _, free = shutil.disk_usage(nearest_visible(path))
+        if free < (needed := sum(count for _, count in parts) + disk_space.reserve(total)):
+            message = (
+                f"with the application's files, the disk of {path} needs {size(needed)}, and has {size(free)} free"
+            )
+            largest = max(plan.sizes, key=lambda name: plan.sizes[name].bytes, default="NAME")
+            raise Refused(message, hint=f"make room on that disk, or leave something out, as with --exclude {largest}")
+
+
+def describe(plan: SyncPlan) -> Iterator[str]:
+    known = {(each.name, each.location) for each in plan.earlier.places} if plan.earlier else set()
+    yield "keep a copy of the application's files; --exclude NAME leaves out a place, or a path in one"
+    for each in plan.record.places:
+        name = f"{each.name} (the Compose folder)" if each.name == COMPOSE_FOLDER else each.name
+        where = f"the volume {each.location}" if each.is_volume else each.location
+        line = f"copy {name}, {size(plan.sizes[each.name].bytes)}, to {where}"
+        if (each.name, each.location) not in known:
+            if plan.earlier:
+                line = f"new: {line}"
+            if plan.present.get(each.name, Size()).files:
+                line += ", which has files already"
+        yield line
+    for name in sorted({name for name, _ in known} - {*plan.chosen, *plan.omitted}):
+        yield f"no longer copied: {name}; its files stay"
+    for name, why in plan.omitted.items():
+        yield f"not copied: {name} ({why})"
+    unused = unused_entries(plan.exclude, [*plan.chosen, *plan.omitted])
+    for entry in plan.exclude:
+        if entry in unused:
+            yield f"exclude has {entry}, which names no place"
+        elif entry not in plan.omitted:
+            yield f"not copied: {entry} ({_EXCLUDED})"
+    yield "never copied: PostgreSQL's data, haop's folder and backups, sockets, system paths, a home's hidden files"
+    yield f"replaced and deleted files are kept here for {KEPT_DAYS} days, with a few versions of a file for each day"
+    if databases := [f"{name}/{path}" for name in plan.chosen for path in plan.sizes[name].sqlite_files]:
+        yield f"SQLite files, each copied together with its journals: {listed(databases, len(databases))}"
+    yield "files are copied while in use, so those of another database, such as Redis, may be inconsistent"
+    for place in private_parents.exposed(plan.survey, plan.record):
+        yield f"unlike on the source, all users can reach {place.location}; to prevent that, close a folder above it"
+    if plan.survey.images:
+        yield f"get the images of {', '.join(each.service for each in plan.survey.images)}"
+
+
+def verify(plan: SyncPlan, lines: Override, limit: MountLimits) -> None:
+    """After the copy: raise `HaopError` unless Compose would mount what was copied."""
+    site = Site.of(lines.project)
+    try:
+        stack = declared.read(lines)
+    except CommandFailed as error:
+        hint = "provide the file or variable that it needs; then: haop follow"
+        raise HaopError(f"Compose cannot read the copy in {site.folder}: {error.message}", hint=hint) from error
+    if (name := site.named(stack.project)) != site.project:
+        hint = f"set COMPOSE_PROJECT_NAME={site.project} in its .env, and not in this shell; then: haop follow"
+        raise HaopError(f"Compose names the copy {name}, but haop has set it up as {site.project}", hint=hint)
+    own = {_key(each): each.source for each in stack.mounts}
+    planned = {each.name: each.location for each in plan.record.places}
+    for mount in (each.mount for each in plan.survey.places):
+        if mount.name in planned and (source := own.get(_key(mount))):
+            location = site.real(source)
+            if limit.bound.get(location, location) != planned[mount.name]:
+                message = (
+                    f"{mount.name} was copied to {planned[mount.name]}, but {mount.service} would mount {location}"
+                )
+                raise HaopError(message, hint="copy it there: haop follow --files")
+
+
+def _own_sources(lines: Override) -> dict[tuple[str, str], str]:
+    """Files that are here already decide: the user may have changed a path in them."""
+    if any(map(os.path.exists, override_file.compose_files(lines))):
+        with suppress(CommandFailed):  # the copy completes them
+            own = declared.read(lines)
+            return {_key(each): each.source for each in own.mounts if each.source}
+    return {}
+
+
+def _key(mount: DeclaredMount) -> tuple[str, str]:
+    return mount.service, mount.target
+
+
+def _location(found: DataMount, own: Mapping[tuple[str, str], str], site: Site, limit: MountLimits) -> str:
+    source = own.get(_key(found.mount), found.mount.source)
+    if source == found.mount.source and source.startswith("./") and not os.path.lexists(site.locate(source)):
+        source = found.leads_to
+    location = site.real(source)
+    return limit.bound.get(location, location)
+
+
+def _maps_operator(found: DataMount, survey: Survey, earlier: SyncedMounts | None) -> bool:
+    """A service has the same user on both machines, and must keep its files. The roles may be exchanged later."""
+    if found.mount.name == COMPOSE_FOLDER:  # haop and Compose must be able to use it
+        return True
+    for each in earlier.places if earlier else ():
+        if each.name == found.mount.name and not each.maps_operator:  # the service may be stopped at present
+            return False
+    users = {user for service in found.services for user in survey.users.get(service, ())}
+    return users.isdisjoint({survey.operator, os.geteuid()})

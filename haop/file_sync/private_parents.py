@@ -1,0 +1,30 @@
+"""A mounted folder may be private only through a folder above it, which Docker would create open on the follower."""
+
+import os
+from pathlib import Path
+
+from haop.application.data_mounts import is_private
+from haop.application.mount_limits import is_below
+from haop.docker import file_workers
+from haop.docker.containers import Containers
+from haop.file_sync.survey import Survey
+from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
+
+
+def create(survey: Survey, record: SyncedMounts, image: str) -> None:
+    """Create the missing parents of the source's private folders, for the operator alone."""
+    for place in _unprotected(survey, record):
+        if not os.path.lexists(parent := Path(place.location).parent):
+            file_workers.create_private_folder(Containers("", None), image, str(parent), record.user, record.group)
+
+
+def exposed(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:
+    """The source's private folders whose parents exist on this machine, and are open. haop does not change those."""
+    return [each for each in _unprotected(survey, record) if os.path.lexists(Path(each.location).parent)]
+
+
+def _unprotected(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:
+    names = {each.mount.name for each in survey.places if each.is_private}
+    folders = [each for each in record.places if not each.is_volume]
+    outer = (each for each in folders if not any(is_below(each.location, other.location) for other in folders))
+    return [each for each in outer if each.name in names and not is_private(each.location)]

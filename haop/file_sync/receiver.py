@@ -1,0 +1,150 @@
+"""The program of the follower's container: it syncs all mounts, pauses, and repeats."""
+
+import logging
+import os
+import signal
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from haop.errors import HaopError
+from haop.file_sync import tunnel
+from haop.file_sync.differences import Differences
+from haop.file_sync.disk_space import NoRoom
+from haop.file_sync.mount_sync import MountSync
+from haop.file_sync.protocol import LAST, REQUEST, STORE, TASK, SourceDaemon, SyncTask
+from haop.file_sync.store import Store
+from haop.model.service import Endpoint
+from haop.peer import channel
+from haop.peer.settings import RECORDS
+from haop.project import file_sync_status, pairing
+from haop.project.file_sync_status import HeldDeletion, Obstacle
+from haop.project.pairing import Stage
+from haop.project.record_file import RecordFile
+from haop.system.clock import scaled
+from haop.system.tolerance import tolerated
+
+_LOG = logging.getLogger("haop.follow")
+_PAUSE_SECONDS, _RETRY_SECONDS, _POLL_SECONDS, _PROGRESS_SECONDS = 30.0, 5.0, 0.1, 2.0
+_LIFE_SECONDS = 600.0  # Docker mounts the places anew at each start, so a replaced folder or a new disk is noticed
+
+
+class Receiver:
+    def __init__(self, task: SyncTask, records: Path, store: Store) -> None:
+        self._task, self._records, self._store = task, records, store
+        self._state = file_sync_status.resumed(records, task.term)
+        self._noted_at = 0.0
+
+    def run(self, certificate: str) -> None:
+        """Until it is time for a restart, or the relation has changed."""
+        peer, end = Endpoint(self._task.host, self._task.port), time.monotonic() + _LIFE_SECONDS
+        url = tunnel.start(peer, channel.tls(self._records, certificate, is_server=False))
+        for place in self._task.places:
+            with suppress(HaopError, OSError):  # the round reports it
+                MountSync(self._task, place, self._store, self._note).recover()
+        while _certificate(self._records) == certificate:
+            request, begun = self._request(), time.time()
+            if time.monotonic() > end and request == self._state.answered:
+                return
+            try:
+                with tunnel.daemon(self._records, peer) as served:
+                    self.copy(url, served, begun, is_last=request.startswith(LAST) and request != self._state.answered)
+            except HaopError as error:
+                self._publish(obstacle=Obstacle.SOURCE, problem=error.message)
+            self._publish(answered=request, work="", set_aside=self._store.set_aside())
+            self._pause()
+
+    def copy(self, url: str, served: SourceDaemon, begun: float, *, is_last: bool) -> None:
+        """One round. A place that fails does not keep the others from being copied."""
+        if self._state.obstacle is Obstacle.SOURCE:
+            self._publish(obstacle=None, problem=None)
+        # Not while the source is away: the kept files may be all that is left.
+        with tolerated("kept files were not removed", OSError):
+            self._store.expire(begun)
+        result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": served.at}
+        served = replace(served, acknowledged=(*served.acknowledged, *file_sync_status.acknowledged(self._records)))
+        found, hidden, busy = {}, {}, []
+        for place in self._task.places:
+            update = MountSync(self._task, place, self._store, self._note)
+            try:
+                update.run(url, served, is_last=is_last)
+            except (HaopError, OSError) as error:
+                obstacle = Obstacle.DISK if isinstance(error, NoRoom) else Obstacle.OTHER
+                result = {"obstacle": obstacle, "problem": _printable(f"{place.name}: {error}")}
+            if update.found:
+                found[place.name] = update.found
+            if update.hidden:
+                hidden[place.name] = update.hidden
+            busy += [_printable(f"{place.name}/{path}") for path in update.busy]
+        result["held"] = tuple(self._held(found))
+        # A failed round may not have tried the files again.
+        earlier = self._state.busy if result["obstacle"] else {}
+        result["busy"] = {**earlier, **{path: self._state.busy.get(path, begun) for path in busy}}
+        if not result["obstacle"]:
+            result["hidden"] = hidden
+        if len(found) == len(self._task.places):  # else what the last round has found still holds
+            edited = [f"{name}/{path}" for name, each in found.items() for path in each.edited]
+            edited += [f"{name}/{path}" for name, each in found.items() for path in each.added]
+            with tolerated("the names of the edited files were not recorded", OSError):
+                file_sync_status.record_edits(self._records, self._task.term, edited)
+            result |= {
+                "files": sum(each.files for each in found.values()),
+                "bytes": sum(each.bytes for each in found.values()),
+                "edited": tuple(map(_printable, edited[: file_sync_status.SHOWN_EDITS])),
+                "edited_count": len(edited),
+                "emptied": tuple(name for name, each in found.items() if each.is_emptied),
+                "cleared": tuple(name for name, each in found.items() if each.was_cleared),
+            }
+        self._publish(**result)
+
+    def _held(self, found: Mapping[str, Differences]) -> Iterator[HeldDeletion]:
+        for place in self._task.places:
+            if not (compared := found.get(place.name)):
+                yield from (each for each in self._state.held if each.place == place.name)
+            elif compared.held:
+                yield HeldDeletion(place=place.name, path=place.path, files=compared.held, at=compared.held_at)
+
+    def _pause(self) -> None:
+        seconds = _RETRY_SECONDS if self._state.obstacle is Obstacle.SOURCE else _PAUSE_SECONDS
+        end = time.monotonic() + scaled(seconds)
+        while time.monotonic() < end and self._request() == self._state.answered:
+            time.sleep(_POLL_SECONDS)
+
+    def _request(self) -> str:
+        with suppress(OSError, ValueError):
+            return (self._records / REQUEST).read_text(encoding="utf-8")
+        return ""
+
+    def _note(self, work: str) -> None:
+        if time.monotonic() - self._noted_at > _PROGRESS_SECONDS:
+            self._publish(work=work, advanced_at=time.time())
+
+    def _publish(self, **facts: Any) -> None:
+        before, self._state = self._state, replace(self._state, **facts)
+        if self._state.problem != before.problem:
+            _LOG.warning("%s", self._state.problem or "the copy is complete again")
+        with tolerated("haop status shows the files as older than they are", OSError):
+            file_sync_status.write(self._records, self._state)
+        self._noted_at = time.monotonic()
+
+
+def _certificate(records: Path) -> str | None:
+    """That of the source; None unless this machine follows."""
+    own = pairing.read(records) if pairing.stage_of(records) is Stage.FOLLOWER else None
+    return own.peer_certificate if own and not own.is_ended else None
+
+
+def _printable(name: str) -> str:
+    return os.fsencode(name).decode(errors="replace")
+
+
+def main() -> None:
+    logging.basicConfig(format="%(asctime)s UTC %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    records, task = Path(RECORDS), RecordFile(Path(STORE, TASK), SyncTask).read()
+    if task and (certificate := _certificate(records)):
+        Receiver(task, records, Store(Path(STORE))).run(certificate)

@@ -1,0 +1,223 @@
+"""Runs rsync on the follower, and reads its list of differences."""
+
+import os
+import re
+import shutil
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from haop.errors import CommandFailed, HaopError
+from haop.file_sync import disk_space
+from haop.system import programs
+
+# No devices, sockets or extended attributes, which hold capabilities. Times count to the nanosecond, because an
+# application may rewrite a file within a second. Without its ACL, a file's mask would become the rights of its group.
+_ATTRIBUTES = (
+    *("--links", "--perms", "--times", "--owner", "--group", "--numeric-ids", "--chmod=Fug-s"),
+    *("--omit-dir-times", "--modify-window=-1", "--sparse", "--acls"),
+)
+_LISTING = ("--dry-run", "-ii", "--out-format=|%i|%l|%M|%n|")
+_ESCAPE = re.compile(rb"\\#([0-7]{3})")
+_PROGRESS = re.compile(r"([\d,]+) +\d+%")
+_IN_THE_WAY = re.compile(r"could not make way for new [a-z ]+: (.+)")
+_BLOCKED = "!!"  # in place of a change, which rsync does not list then
+_NO_MODULE, _SOME_FAILED, _SOME_VANISHED = 5, 23, 24  # its exit codes
+_STAGED = "staged"
+_SILENT_SECONDS = 120
+_CHECKSUM_BYTES, _CHECKSUM_FILES = 2**20, 20  # in a second, on a busy disk
+FOLDER = "folder"  # the version of each folder
+
+
+class Entry(NamedTuple):
+    """A line of the list."""
+
+    path: str
+    change: str  # as --itemize-changes prints it
+    size: int  # on the source
+    modified: str
+
+    @property
+    def is_deleted(self) -> bool:
+        return self.change[0] == "*"
+
+    @property
+    def is_blocked(self) -> bool:
+        """The source has a file or a link, and the follower a folder with something that the copy leaves out."""
+        return self.change == _BLOCKED
+
+    @property
+    def is_folder(self) -> bool:
+        """On the source."""
+        return self.change[1] == "d" and not self.is_deleted
+
+    @property
+    def is_file(self) -> bool:
+        return self.change[1] == "f"
+
+    @property
+    def has_same_content(self) -> bool:
+        return self.change[0] == "."
+
+    @property
+    def has_other_checksum(self) -> bool:
+        return self.is_file and self.change[2] == "c"
+
+    @property
+    def is_same(self) -> bool:
+        return self.has_same_content and self.change[2] == " "
+
+    @property
+    def version(self) -> str:
+        return FOLDER if self.is_folder else f"{self.size} {self.modified}"
+
+
+def modified(found: os.stat_result) -> str:
+    return listed_time(found.st_mtime_ns // 10**9)
+
+
+def listed_time(seconds: float) -> str:
+    """A time as rsync's list has it; such texts sort by time."""
+    return time.strftime("%Y/%m/%d-%H:%M:%S", time.gmtime(seconds))
+
+
+@dataclass(slots=True)
+class Client:
+    """For one place. A file that fails does not keep the others from being copied; `failures` has rsync's words."""
+
+    url: str
+    options: Sequence[str]
+    scratch: Path
+    failures: list[str] = field(default_factory=list)
+
+    def compare(self, folder: Path, note: Callable[[Entry], None]) -> None:
+        """Pass on each file of either side."""
+        self._list(("--recursive", "--delete"), folder, note)
+
+    def compare_files(self, paths: Collection[str], folder: Path, *options: str) -> list[Entry]:
+        """The entries of those paths that the source still has."""
+        entries: list[Entry] = []
+        if paths:
+            with _chosen(paths, self.scratch) as chosen:
+                self._list((*options, *chosen), folder, entries.append)
+        return [entry for entry in entries if not entry.is_folder]
+
+    def compare_checksums(self, files: Collection[Entry], folder: Path) -> list[Entry]:
+        """As `compare_files`, by content. rsync sends nothing while it reads, so the time limit must grow."""
+        seconds = _SILENT_SECONDS + sum(each.size for each in files) // _CHECKSUM_BYTES + len(files) // _CHECKSUM_FILES
+        return self.compare_files([each.path for each in files], folder, "--checksum", f"--timeout={seconds}")
+
+    def fetch(
+        self, paths: Collection[str], folder: Path, partial: Path, note: Callable[[int], None], *options: str
+    ) -> None:
+        """`note` gets the bytes so far, at least every second while they arrive; it may raise to end the transfer."""
+        if paths:
+            with _chosen(paths, self.scratch) as chosen:
+                self._run((f"--temp-dir={partial}", "--info=progress2", *options, *chosen), folder, _progress(note))
+
+    @contextmanager
+    def staged(self, paths: Collection[str]) -> Iterator[dict[str, Path]]:
+        """Fetch files to the scratch folder; yields the regular ones that have arrived."""
+        folder = self.scratch / _STAGED
+        shutil.rmtree(folder, ignore_errors=True)  # of a round that was killed
+        folder.mkdir()
+        try:
+            self.fetch(paths, folder, folder, lambda _done: disk_space.require(folder))
+            yield arrived(paths, folder)
+        finally:
+            shutil.rmtree(folder)
+
+    def unstage(self, paths: Collection[str], folder: Path, partial: Path) -> None:
+        if paths:
+            with _chosen(paths, self.scratch) as options:
+                argv = ("rsync", *_ATTRIBUTES, f"--temp-dir={partial}", *options)
+                programs.watch((*argv, f"{self.scratch / _STAGED}/", f"{folder}/"), lambda _line: None)
+
+    def fetch_attributes(self, folder: Path, *, owner_stays: bool) -> None:
+        """The owner, group and mode of the place itself."""
+        options = ("--no-owner", "--chmod=Du+rwx") if owner_stays else ()
+        self._run(("--dirs", "--exclude=*", *options), folder, lambda _line: None)
+
+    def _list(self, options: Sequence[str], folder: Path, note: Callable[[Entry], None]) -> None:
+        blocked = []
+
+        def read(line: str) -> None:
+            if line[0] == "|":
+                change, size, at, name = line[1:-1].split("|", 3)
+                note(Entry(_unescaped(name).rstrip("/"), change, int(size), at))
+            elif found := _IN_THE_WAY.match(line):
+                blocked.append(found[1])
+                note(Entry(_unescaped(found[1]), _BLOCKED, 0, ""))
+
+        self._run((*_LISTING, *options), folder, read)
+        if blocked:  # any other failure has words of its own
+            self.failures = [each for each in self.failures if not each.startswith("rsync error: some files")]
+
+    def _run(self, options: Sequence[str], folder: Path, read: Callable[[str], None]) -> None:
+        errors: list[str] = []
+
+        def read_all(line: str) -> None:
+            if line.startswith(("rsync", "ERROR")) and not errors:
+                errors.append(line)
+            read(line)
+
+        network = (f"--timeout={_SILENT_SECONDS}", "--sockopts=TCP_NODELAY")
+        argv = ("rsync", *_ATTRIBUTES, *network, *self.options, *options, f"{self.url}/", f"{folder}/")
+        try:
+            programs.watch(argv, read_all, environment={"TZ": "UTC"})
+        except CommandFailed as error:
+            reason = errors[0] if errors else error.message
+            if error.returncode == _SOME_FAILED:
+                self.failures.append(reason)
+            elif error.returncode == _NO_MODULE:
+                raise HaopError("the source has not served it; it may have become a symbolic link there") from error
+            elif error.returncode != _SOME_VANISHED:
+                raise HaopError(reason) from error
+
+
+def arrived(paths: Collection[str], folder: Path) -> dict[str, Path]:
+    """The regular files that a fetch of these paths has put into an empty folder."""
+    files = {path: folder / path for path in paths}
+    return {path: file for path, file in files.items() if os.path.isfile(file) and file.resolve() == file}  # noqa: PTH113 - it never raises
+
+
+def copy(paths: Collection[str], folder: Path, target: Path, scratch: Path, note: Callable[[int], None]) -> None:
+    """Copy some files of a folder on this machine, durably."""
+    if paths:
+        target.mkdir(parents=True, exist_ok=True)
+        with _chosen(paths, scratch) as options:
+            argv = ("rsync", *_ATTRIBUTES, "--info=progress2", *options, f"{folder}/", f"{target}/")
+            programs.watch(argv, _progress(note))
+        flush(target)
+
+
+def flush(folder: Path) -> None:
+    """Once for all files: to flush each would take hours for a first copy."""
+    programs.watch(("sync", "--file-system", str(folder)), lambda _line: None)
+
+
+@contextmanager
+def _chosen(paths: Collection[str], scratch: Path) -> Iterator[tuple[str, ...]]:
+    file = scratch / "chosen"
+    file.write_bytes(b"".join(b"/" + os.fsencode(path) + b"\0" for path in paths))  # else `#` begins a comment
+    try:
+        yield (f"--files-from={file}", "--from0", "--ignore-missing-args")
+    finally:
+        file.unlink()
+
+
+def _progress(note: Callable[[int], None]) -> Callable[[str], None]:
+    def read(line: str) -> None:
+        if found := _PROGRESS.match(line):
+            note(int(found[1].replace(",", "")))
+
+    return read
+
+
+def _unescaped(name: str) -> str:
+    if "\\" not in name:
+        return name
+    return os.fsdecode(_ESCAPE.sub(lambda found: bytes([int(found[1], 8)]), name.encode()))

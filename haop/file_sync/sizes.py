@@ -1,0 +1,101 @@
+"""Measures places in a container, because only root may be able to read them."""
+
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+
+from haop.application.mount_limits import is_below
+from haop.application.mount_names import excluded_in
+from haop.docker import temporary, volumes
+from haop.docker.containers import Containers
+from haop.docker.engine import translate_errors
+from haop.errors import HaopError
+from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
+
+_BLOCK = 4096
+# For BusyBox too: the nodes' image is the one that both machines have.
+# A sparse file counts with its blocks. Only a file of whole pages can be SQLite's, so few headers are read.
+_FUNCTION = r"""measure() {
+    if [ -L "$1" ] || { [ -e "$1" ] && [ ! -d "$1" ]; }; then echo 0 0 0; return; fi
+    nice find "$@" -type f -exec stat -c '%s %b %n' {} + 2>/dev/null | awk '
+        { n += $1 > 1048576 && $1 > $2 * 1024 ? $2 * 512 : $1 }
+        $1 > 0 && $1 % 512 == 0 { sub(/^[0-9]+ [0-9]+ /, ""); print "file", $0 }
+        END { printf "sum %.0f %d 1\n", n, NR }' | while read -r kind rest; do
+        if [ "$kind" = sum ]; then
+            echo "$rest"
+        elif [ -f "$rest" ] && head -c 15 -- "$rest" 2>/dev/null | grep -q 'SQLite format 3'; then
+            printf 'sqlite %s\n' "${rest#"$1"/}"
+        fi
+    done
+}"""
+
+
+@dataclass(frozen=True, slots=True)
+class Size:
+    bytes: int = 0
+    files: int = 0
+    is_folder: bool = True
+    sqlite_files: tuple[str, ...] = ()
+
+    @property
+    def on_disk(self) -> int:
+        return self.bytes + self.files * _BLOCK
+
+
+def measure(places: SyncedMounts, exclude: Collection[str], image: str) -> dict[str, Size]:
+    """What the copy includes of each place, by name. A missing place is empty, and is not created."""
+    client = Containers("", None).client
+    found = {place.name: Size() for place in places.places}
+    names, mounts, script = [], [], [_FUNCTION]
+    for number, place in enumerate(places.places):
+        exists = volumes.exists(client, place.location) if place.is_volume else _may_exist(place.location)
+        if not exists:
+            continue
+        source = place.location if place.is_volume else nearest_visible(place.location)
+        kind = "volume" if place.is_volume else "bind"
+        mounts.append({"Type": kind, "Source": source, "Target": f"/places/{number}", "ReadOnly": True})
+        path = str(PurePosixPath(f"/places/{number}", os.path.relpath(place.location, source)))
+        script.append(shlex.join(["measure", path, *_pruned(path, place, places, exclude)]))
+        names.append(place.name)
+    if not names:
+        return found
+    host = {
+        "mounts": mounts,
+        "cap_drop": ["ALL"],
+        "cap_add": ["DAC_OVERRIDE"],
+        "security_opt": ["no-new-privileges:true", "label:disable"],
+        "log_config": {"type": "json-file"},
+    }
+    container = temporary.container(client, image, ("sh", "-c", "\n".join(script)), host, user="0")
+    with translate_errors("measure the application's files"), container as created:
+        code, output = temporary.run(client, created)
+    rows = re.findall(r"(?m)^((?:sqlite .*\n)*)(\d+) (\d+) ([01])$", output)
+    if code or len(rows) != len(names):
+        raise HaopError(f"cannot measure the application's files: {output}", hint="to do without them: --no-files")
+    for name, (databases, size, files, is_folder) in zip(names, rows, strict=True):
+        found[name] = Size(int(size), int(files), is_folder == "1", tuple(re.findall("sqlite (.*)", databases)))
+    return found
+
+
+def nearest_visible(path: str) -> str:
+    """The path, or the nearest folder above it that exists for this user."""
+    return str(next(filter(os.path.exists, (Path(path), *Path(path).parents))))
+
+
+def _may_exist(path: str) -> bool:
+    visible = nearest_visible(path)
+    return visible == path or not os.access(visible, os.X_OK)
+
+
+def _pruned(path: str, place: SyncedMount, places: SyncedMounts, exclude: Collection[str]) -> Iterator[str]:
+    inner = (*places.private, *(each.location for each in places.places))
+    patterns = [_literal(os.path.relpath(each, place.location)) for each in inner if is_below(each, place.location)]
+    for pattern in (*patterns, *excluded_in(place.name, exclude)):
+        yield from ("-path", f"{_literal(path)}/{pattern}", "-prune", "-o")
+
+
+def _literal(path: str) -> str:
+    return re.sub(r"[\\*?[]", r"\\\g<0>", path)

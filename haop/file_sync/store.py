@@ -1,0 +1,162 @@
+"""The follower's volume: the files that the copy has replaced or deleted, and a list of those that it has written."""
+
+import hashlib
+import os
+import shutil
+import sqlite3
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from enum import StrEnum, auto
+from pathlib import Path
+
+from haop.file_sync.synced_mounts import KEPT_DAYS
+
+KEPT, SET_ASIDE = "kept", "set-aside"  # only the first expires
+ARRIVING = "arriving"  # in place of a version, while rsync may replace the file
+DAY_SECONDS = 86400
+# A log changes in each round, and all its versions would fill the disk.
+_VERSIONS_A_DAY, _BYTES_A_DAY = 10, 10 * 2**20
+_SCHEMA = """
+CREATE TABLE IF NOT EXISTS files (path BLOB PRIMARY KEY, version TEXT) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS replaced (path BLOB, day INTEGER, bytes INTEGER);
+CREATE INDEX IF NOT EXISTS replaced_path ON replaced (path);
+CREATE TABLE IF NOT EXISTS held (path BLOB PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value REAL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS tried (path BLOB PRIMARY KEY, day INTEGER) WITHOUT ROWID;
+"""
+_PUT = """
+INSERT INTO files VALUES (?, ?)
+ON CONFLICT (path) DO UPDATE SET version = excluded.version WHERE version <> excluded.version
+"""
+
+
+class Fact(StrEnum):
+    """A number that is stored for each mount. Times are seconds since 1970."""
+
+    PEAK_FILES = auto()
+    PEAK_AT = auto()
+    FILTERS = auto()  # a checksum of the exclusions with which the peak was counted
+    HELD_AT = auto()  # when the present hold began; an acknowledgement names this time
+    CLEARED_AT = auto()  # the last mass deletion that was carried out
+    CACHE_SINCE = auto()  # the time of the newest file whose deletion was acknowledged; 0: the mount is no cache
+    COMPARED_UNTIL = auto()  # older files need no checksum
+
+
+class Manifest:
+    """The version of each file of a place as the source had it. Any other version was made on this machine."""
+
+    def __init__(self, database: sqlite3.Connection) -> None:
+        self._database = database
+
+    @property
+    def is_complete(self) -> bool:
+        """False until the first round has ended."""
+        return bool(self._database.execute("PRAGMA user_version").fetchone()[0])
+
+    def complete(self) -> None:
+        if not self.is_complete:
+            self._database.execute("PRAGMA user_version = 1")
+
+    def version(self, path: str) -> str | None:
+        row = self._database.execute("SELECT version FROM files WHERE path = ?", [os.fsencode(path)]).fetchone()
+        return row[0] if row else None
+
+    def put(self, path: str, version: str | None) -> None:
+        if version:
+            self._database.execute(_PUT, (os.fsencode(path), version))
+        else:
+            self._database.execute("DELETE FROM files WHERE path = ?", [os.fsencode(path)])
+
+    def expect(self, paths: Iterable[str]) -> None:
+        """Record durably that the source's versions are about to replace these files."""
+        for path in paths:
+            self.put(path, ARRIVING)
+        self.commit()
+
+    def arriving(self) -> list[str]:
+        rows = self._database.execute("SELECT path FROM files WHERE version = ?", [ARRIVING])
+        return [os.fsdecode(path) for (path,) in rows]
+
+    def has_enough_versions(self, path: str) -> bool:
+        query = "SELECT count(*), total(bytes) FROM replaced WHERE path = ? AND day = ?"
+        count, size = self._database.execute(query, (os.fsencode(path), _today())).fetchone()
+        return bool(count >= _VERSIONS_A_DAY or size >= _BYTES_A_DAY)
+
+    def count_versions(self, sizes: Iterable[tuple[str, int]]) -> None:
+        self._database.execute("DELETE FROM replaced WHERE day <> ?", [_today()])
+        rows = ((os.fsencode(path), _today(), size) for path, size in sizes)
+        self._database.executemany("INSERT INTO replaced VALUES (?, ?, ?)", rows)
+
+    def fact(self, name: Fact) -> float:
+        """The stored number, or 0."""
+        row = self._database.execute("SELECT value FROM facts WHERE name = ?", [name]).fetchone()
+        return row[0] if row else 0
+
+    def set_fact(self, name: Fact, value: float) -> None:
+        if value != self.fact(name):
+            self._database.execute("REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+    def held(self) -> set[str]:
+        """The files whose deletion was held back."""
+        return {os.fsdecode(path) for (path,) in self._database.execute("SELECT path FROM held")}
+
+    def hold(self, paths: set[str]) -> None:
+        if paths != self.held():
+            self._database.execute("DELETE FROM held")
+            self._database.executemany("INSERT INTO held VALUES (?)", ([os.fsencode(path)] for path in paths))
+
+    def begin_daily_attempt(self, path: str) -> bool:
+        """Record an attempt to fetch a file that seems too large; False if there was one today."""
+        self._database.execute("DELETE FROM tried WHERE day <> ?", [_today()])
+        added = self._database.execute("INSERT OR IGNORE INTO tried VALUES (?, ?)", (os.fsencode(path), _today()))
+        self.commit()
+        return bool(added.rowcount)
+
+    def commit(self) -> None:
+        self._database.commit()
+
+
+class Store:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    @contextmanager
+    def manifest(self, location: str, served_since: float) -> Iterator[Manifest]:
+        """It begins anew after each time as the source, in which the application has changed the files."""
+        name = hashlib.sha256(os.fsencode(location)).hexdigest()[:16]
+        path = self.folder / f"{name}-{served_since:f}.sqlite"
+        for earlier in set(self.folder.glob(f"{name}-*.sqlite")) - {path}:
+            earlier.unlink()
+        try:
+            with closing(sqlite3.connect(path)) as database:
+                database.executescript(_SCHEMA)
+                yield Manifest(database)
+                database.commit()
+        except sqlite3.DatabaseError as error:
+            if error.sqlite_errorcode in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
+                path.unlink()  # a first round loses nothing
+            raise OSError(f"the list of copied files: {error}") from error
+
+    def new_folder(self, kind: str, location: str) -> Path:
+        """For the files that a round takes from a place; it is not created."""
+        at = time.time()
+        while (self.folder / kind / _name(at)).exists():
+            at += 1
+        return self.folder / kind / _name(at) / location.lstrip("/")
+
+    def expire(self, now: float) -> None:
+        for folder in self.folder.glob(f"{KEPT}/*"):
+            if folder.name < _name(now - KEPT_DAYS * DAY_SECONDS):
+                shutil.rmtree(folder)
+
+    def set_aside(self) -> tuple[str, ...]:
+        return tuple(sorted(map(str, self.folder.glob(f"{SET_ASIDE}/*"))))
+
+
+def _name(at: float) -> str:
+    return time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime(at))
+
+
+def _today() -> int:
+    return int(time.time() // DAY_SECONDS)

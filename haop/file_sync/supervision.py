@@ -1,0 +1,132 @@
+"""The guard's part of the copy: it keeps the follower's container running, and starts the source's for each round.
+
+The source's container is short-lived, so that it keeps no disk mounted, and sees a folder that was replaced.
+"""
+
+import json
+import select
+import socket
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import asdict
+from importlib.resources import files
+
+from haop.cluster import Cluster
+from haop.docker import file_workers, temporary
+from haop.docker.containers import Containers
+from haop.errors import HaopError, Refused
+from haop.file_sync import container_mounts, containers, synced_mounts
+from haop.file_sync.protocol import (
+    DAEMON_PORT,
+    GUARD_SOCKET,
+    SILENT_SECONDS,
+    ContainerMount,
+    Inherited,
+    Module,
+    SourceDaemon,
+    SyncTask,
+)
+from haop.guard.config import image
+from haop.model.config.sidecar import LINK
+from haop.peer import channel
+from haop.project import file_sync_status, pairing
+from haop.project.pairing import Stage
+from haop.system.tolerance import tolerated
+
+_PAUSE_SECONDS = 3.0
+_CAPABILITIES = ("DAC_OVERRIDE", "SYS_CHROOT", "SETUID", "SETGID")
+
+
+def supervise(cluster: Cluster, until: threading.Event) -> None:
+    """Run until the event is set."""
+    project, docker = cluster.project, cluster.runtime.containers(LINK)
+    name = file_sync_status.container_name(project.spec.name)
+    if not pairing.exists(project.records):
+        until.wait(_PAUSE_SECONDS)
+        return
+    temporary.remove(docker.client, _daemon_name(cluster))
+    applied: list[SyncTask | None] = []
+    (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
+    with closing(socket.socket(socket.AF_UNIX)) as listener:
+        listener.bind(str(path))
+        listener.listen()
+        listener.settimeout(_PAUSE_SECONDS)
+        while not until.is_set():
+            with tolerated("the application's files are not copied", HaopError, OSError):
+                containers.note_role(project)
+                task = containers.task_of(project)
+                # Only for a reason: a command may have newer settings than this guard.
+                if applied != [task] or (task and not file_workers.running_version(docker, name)):
+                    containers.reconcile(cluster)
+                    applied = [task]
+            if not path.exists():  # the relation has ended, or the home was lost
+                return
+            with suppress(TimeoutError):
+                _serve(cluster, listener.accept()[0], listener)
+
+
+def _serve(cluster: Cluster, connection: socket.socket, listener: socket.socket) -> None:
+    """Until the follower's round ends, or it begins another. Nothing that it sends is interpreted."""
+    with connection, suppress(OSError):
+        try:
+            connection.sendall(channel.line(asdict(_start_daemon(cluster))))
+            while select.select([connection, listener], [], [], SILENT_SECONDS)[0] == [connection]:
+                if not connection.recv(1024):
+                    break
+        except HaopError as error:
+            connection.sendall(channel.line(channel.refusal(error)))
+        finally:
+            temporary.remove(cluster.runtime.containers(LINK).client, _daemon_name(cluster))
+
+
+def _start_daemon(cluster: Cluster) -> SourceDaemon:
+    project, docker = cluster.project, cluster.runtime.containers(LINK)
+    if pairing.stage_of(project.records) not in {Stage.SOURCE, Stage.YIELDED}:
+        raise Refused("the other machine does not take the writes")
+    if not (chosen := synced_mounts.active(project)):
+        raise Refused("the copy is off on the source")
+    mounted = container_mounts.current(project, chosen)
+    # A volume by its folder: `docker compose down --volumes` could not remove one that a container has by its name.
+    folders = {}
+    for place in mounted:
+        if folder := place.mount if place.mount.startswith("/") else file_workers.volume_folder(docker, place.mount):
+            folders[folder] = place.mount_point
+    try:
+        _create(cluster, docker, mounted, folders)
+    except HaopError:
+        existing = {path: at for path, at in folders.items() if file_workers.has_folder(docker, image()["image"], path)}
+        _create(cluster, docker, mounted, existing)
+    file_workers.start(docker, _daemon_name(cluster))
+    modules: dict[str, Module | None] = {place.name: None for place in chosen.places}
+    modules |= {place.name: Module(index=index, hidden=place.hidden) for index, place in enumerate(mounted)}
+    return SourceDaemon(
+        at=time.time(),
+        user=chosen.user,
+        group=chosen.group,
+        modules=modules,
+        inherited=Inherited.of(project.records),
+        acknowledged=file_sync_status.acknowledged(project.records),
+    )
+
+
+def _create(
+    cluster: Cluster, docker: Containers, mounted: Sequence[ContainerMount], folders: Mapping[str, str]
+) -> None:
+    program = (files("haop.file_sync") / "sender.py").read_text(encoding="utf-8")
+    modules = json.dumps([(place.path, place.hidden) for place in mounted])
+    docker.inspect(LINK)  # it may have been replaced
+    worker = file_workers.Worker(
+        name=_daemon_name(cluster),
+        image=image()["image"],
+        argv=("python3", "-ISc", program, "/dev/shm", str(DAEMON_PORT), modules),  # noqa: S108 - the container's own
+        capabilities=_CAPABILITIES,
+        network=f"container:{docker.id(LINK)}",
+        read_only=folders,
+    )
+    file_workers.create(docker, worker)
+
+
+def _daemon_name(cluster: Cluster) -> str:
+    return f"{file_sync_status.container_name(cluster.project.spec.name)}-source"

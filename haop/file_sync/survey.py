@@ -1,0 +1,101 @@
+"""The source finds the places of its application, and what cannot be copied. Changes nothing."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from haop.application import data_mounts, declared, images, mount_limits
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.data_mounts import SERVICE, DataMount
+from haop.application.declared import DeclaredMount, Site
+from haop.application.images import ServiceImage
+from haop.docker import helpers
+from haop.docker.containers import Containers
+from haop.errors import CommandFailed
+from haop.model.config import reading
+from haop.peer.settings import TABLE, link_of
+from haop.project import CONFIG, Project
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Survey:
+    problem: str | None = None  # why Compose cannot read the files; then nothing else is known
+    project: str = ""
+    places: tuple[DataMount, ...] = ()
+    omitted: Mapping[str, str] = field(default_factory=dict)  # by name, with the reason
+    exclude: tuple[str, ...] = ()
+    targets: tuple[tuple[str, str], ...] = ()  # of all declared mounts, each after its service
+    of_database: tuple[DeclaredMount, ...] = ()
+    database_image: str | None = None
+    operator: int = 0
+    users: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # of each service's processes
+    images: tuple[ServiceImage, ...] = ()
+
+
+def completed_adoption(project: Project) -> AdoptionRecord | None:
+    """None unless the cluster belongs to a Compose project."""
+    adoption = AdoptionRecord.read(project.root)
+    return adoption if adoption and adoption.override and adoption.done else None
+
+
+def examine(project: Project, *, only_places: bool = False) -> Survey | None:
+    """None if haop knows no application."""
+    if not ((adoption := completed_adoption(project)) and (lines := adoption.override)):
+        return None
+    if not Path(lines.project.folder).is_dir():
+        return Survey(problem=f"the folder {lines.project.folder} is gone; after a rename, haop up finds it")
+    try:
+        stack = declared.read(lines)
+    except CommandFailed as error:
+        return Survey(problem=error.message)
+    except (OSError, UnicodeError) as error:
+        return Survey(problem=str(error))
+    docker, site = Containers("", None), Site.of(lines.project)
+    containers = [
+        each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != lines.service
+    ]
+    places, omitted = data_mounts.find(
+        stack, site, mount_limits.examine(project.root, project.spec, adoption), containers
+    )
+    found = Survey(project=stack.project, places=places, omitted=omitted, exclude=_exclude(project))
+    if only_places:
+        return found
+    users, used = {}, []
+    for name, service in stack.services.items():
+        own = [each for each in containers if each["Labels"].get(SERVICE) == name]
+        users[name] = tuple(sorted({*_users(docker, service, own)}))
+        image = images.find(docker, site.named(service["image"]))
+        if image or not service.get("profiles"):
+            used.append(ServiceImage(service=name, name=service["image"], is_built="build" in service, theirs=image))
+    of_database = tuple(each for each in stack.mounts if each.service == lines.service)
+    return replace(
+        found,
+        targets=tuple((each.service, each.target) for each in stack.mounts),
+        of_database=of_database,
+        database_image=stack.database_image,
+        operator=os.geteuid(),
+        users=users,
+        images=tuple(used),
+    )
+
+
+def _users(docker: Containers, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]) -> Iterator[int]:
+    """Many images start as root, and take their user from a variable; a stopped service has no process to show it."""
+    named = [service.get("user", "").partition(":")[0]]
+    named += [value for key, value in service.get("environment", {}).items() if key.endswith("UID")]
+    for container in containers:
+        named += helpers.users_of(docker, container["Id"])
+    return (int(each) for each in named if each and each.isdecimal())
+
+
+def _exclude(project: Project) -> tuple[str, ...]:
+    """Without a follower `haop up` does not apply `[follow]`, so then the folder's key counts."""
+    if link := link_of(project.spec):
+        return link.exclude
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        if isinstance(written := reading.parse(reading.read_text(project.root / CONFIG))[TABLE]["exclude"], list):
+            return tuple(str(each).rstrip("/") for each in written)
+    return ()

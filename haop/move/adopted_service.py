@@ -1,0 +1,53 @@
+"""Checks, before a move stops the writes, that the adopted service can lead to the new cluster."""
+
+from dataclasses import replace
+from functools import partial
+
+from haop.application import override_file, override_record, override_refresh, relocation, trial_container
+from haop.cluster import Cluster
+from haop.endpoint import rehearsal, running
+from haop.errors import Refused
+from haop.model.hint import Hint
+from haop.model.service import Endpoint
+from haop.project import Project
+from haop.system.progress import Progress
+
+
+def require_override(project: Project) -> None:
+    """Before a move.
+
+    Raises:
+        Refused: haop could not let the service lead to another cluster.
+    """
+    service = project.spec.application.service
+    if not service:
+        return
+    lines = override_record.override_of(project)
+    if not (lines and override_file.is_written(lines)):
+        command = "haop join" if project.spec.hosts else Hint(f"haop adopt {service}", "adopt")
+        hint = Hint(f"in the folder of the Compose file: {command}", includes=[command])
+        raise Refused(f"haop does not find its lines for the service {service}", hint=hint)
+
+
+def require_same_folder(project: Project) -> None:
+    """Before a move: raises `Refused` if the application's folder was renamed since the last `haop up`."""
+    if (lines := override_record.override_of(project)) and relocation.has_moved(lines, project.root):
+        hint = f"follow it: haop -C {project.root} up; then repeat the command"
+        raise Refused(f"the application's folder is no longer {lines.project.folder}", hint=hint)
+
+
+def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
+    """Start the service of the new cluster beside the present one, and log in to a standby as the application.
+
+    Raises:
+        HaopError: with the cause; nothing has changed for clients.
+    """
+    if new.project.spec.application.shares_machine:  # a move back; an earlier release may have left that cluster
+        running.provide_service(new)
+    if not ((lines := override_record.override_of(old.project)) and new.project.spec.application.hosts_endpoint):
+        return
+    override_record.hosts_record(new.project).write(
+        planned := replace(lines, text=override_refresh.text_for(new.project, lines))
+    )
+    run = partial(trial_container.start, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
+    rehearsal.run(new, Endpoint(lines.service, lines.port), run, progress)

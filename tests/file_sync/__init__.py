@@ -1,0 +1,1 @@
+"""The sync of the application's files to a follower."""
