@@ -13,7 +13,7 @@ from typing import Protocol
 import psutil
 
 from benchmarks.timing import HAOP, succeeds
-from haop.backup.recovery import discard_staged_copy
+from haop.backup.recovery import discard_staged_data
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.postgres.binaries import installation
@@ -116,7 +116,7 @@ class Haop:
         return self._copy
 
     def discard(self) -> None:
-        discard_staged_copy(self._cluster, NO_PROGRESS)
+        discard_staged_data(self._cluster, NO_PROGRESS)
 
 
 class _Peer:

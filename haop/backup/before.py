@@ -34,14 +34,16 @@ class _Record:
 
 @dataclass(frozen=True, slots=True)
 class CommitReader:
-    """Reads the transaction of a commit in the history of a route."""
+    """Reads the archived WAL records of the transaction that `--before` names."""
 
     run_script: Callable[..., str]
     repository: Repository
     route: Route
 
     def first_effect(self, commit: Lsn, start: Lsn) -> Lsn:
-        """The first record of the transaction that a rollback would not undo; `start` if that record is older.
+        """Return the LSN of the first WAL record of a commit's transaction that a rollback would not undo.
+
+        Returns `start` if that record is older.
 
         Raises:
             Refused: no commit begins at that position.

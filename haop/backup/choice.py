@@ -20,7 +20,10 @@ _PAGE = 8192
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A time, an LSN, the name of a restore point or backup, or a commit to leave out. Default: the latest state."""
+    """A recovery target: a time, an LSN, the name of a restore point or backup, or a commit to leave out.
+
+    Default: the latest state.
+    """
 
     time: datetime | None = None
     lsn: Lsn | None = None
@@ -51,12 +54,12 @@ class WalRun:
 
     @property
     def runs(self) -> list[str]:
-        """The segments as `backup.sh` takes them."""
+        """The segments as `backup.sh` takes them: one `TIMELINE:FIRST:LAST` for each timeline."""
         runs = [[*run] for _, run in groupby(self.segments, lambda segment: segment[0])]
         return [f"{run[0][0]}:{run[0][1]}:{run[-1][1]}" for run in runs]
 
     def arguments(self, time: datetime | None = None, lsn: Lsn | None = None, end: Lsn | None = None) -> list[str]:
-        """The arguments of `backup.sh scan`, to read up to `time` or `lsn`; `end` is the backup's end LSN."""
+        """Return the arguments of `backup.sh scan`, to read up to `time` or `lsn`; `end` is the backup's end LSN."""
         until = min(filter(None, (lsn, self.limit)), default=None)
         moment = f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}" if time else None
         limits = (str(each or "-") for each in (self.start, end, moment, until))
@@ -97,7 +100,7 @@ class Choice:
 
     @property
     def reached(self) -> str:
-        """The last commit, as text for the operator."""
+        """The time of the last commit that the recovery replays, as text for the operator."""
         if self.commit:
             return f"last commit at {self.commit.astimezone().isoformat(' ', 'microseconds')}"
         return f"no commit after the backup of {local_time(self.backup.at)}"
@@ -116,14 +119,14 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
         Refused: there is no such backup or restore point; the hint lists what can be restored.
     """
     if not any(each.intact for each in repository.backups):
-        raise Refused(f"no backup can be restored{_damaged(repository)}", hint="see why: haop backup list")
+        raise Refused(f"no backup can be restored{_damaged_backups_note(repository)}", hint="see why: haop backup list")
     title, history, lsn = "the latest state", repository.history, target.lsn
     if target.time:
         title = f"the state of {local_time(target.time)}"
         undone = next((each for each in repository.restores if each.at > target.time), None)
         history = repository.history_of(undone.left) if undone else history
     elif target.name:
-        title, timeline, lsn = _named(repository, target.name)
+        title, timeline, lsn = _resolve_name(repository, target.name)
         abandoned = (repository.history_of(each.left) for each in reversed(repository.restores))
         history = next(
             (each for each in (history, *abandoned) if each.has(timeline, lsn)), repository.history_of(timeline)
@@ -156,8 +159,8 @@ def route(repository: Repository, target: Target, now: datetime) -> Route:
     return Route(title=title, history=history, backups=backups, time=target.time, lsn=lsn)
 
 
-def _named(repository: Repository, name: str) -> tuple[str, int, Lsn]:
-    """Title, timeline and LSN of the newest restore point of that name, else of the end of that backup."""
+def _resolve_name(repository: Repository, name: str) -> tuple[str, int, Lsn]:
+    """Return title, timeline and LSN of the newest restore point with a name, else of the end of the backup."""
     if point := next((each for each in reversed(repository.points) if each.name == name), None):
         return f"the point '{name}', of {local_time(point.at)}", point.timeline, point.lsn
     if backup := next((each for each in repository.backups if each.id == name), None):
@@ -167,22 +170,22 @@ def _named(repository: Repository, name: str) -> tuple[str, int, Lsn]:
 
 
 def _unreachable_error(title: str, repository: Repository) -> Refused:
-    """The error for a target that no backup can reach."""
+    """Return the error for a target that no backup can reach."""
     standalone = [
         f"--to-name {each.id}" for each in repository.backups if each.intact and repository.is_standalone(each)
     ]
     possible = "; ".join([*map(str, repository.ranges), *standalone])
     hint = f"possible: {possible}" if possible else "see why: haop backup list"
-    return Refused(f"cannot restore {title}{_damaged(repository)}", hint=hint)
+    return Refused(f"cannot restore {title}{_damaged_backups_note(repository)}", hint=hint)
 
 
-def _damaged(repository: Repository) -> str:
+def _damaged_backups_note(repository: Repository) -> str:
     names = sorted([*repository.unreadable, *(each.id for each in repository.backups if not each.intact)])
     return f"; damaged backups: {', '.join(names)}" if names else ""
 
 
 def wal_run(repository: Repository, history: History, start: Lsn) -> WalRun:
-    """The segments of a history from `start` up to the first missing one."""
+    """Return the consecutive WAL segments of a timeline history from `start` up to the first missing one."""
     size, segments, limit = repository.segment_bytes, [], None
     number = repository.number(start)
     while (key := (history.timeline_of(number, size), number)) in repository.segments:
@@ -198,14 +201,17 @@ def wal_run(repository: Repository, history: History, start: Lsn) -> WalRun:
 
 
 def wal_runs(repository: Repository, history: History) -> Sequence[WalRun]:
-    """All WAL of a history, split at its gaps."""
+    """Return all WAL of a history, split at its gaps."""
     numbers = {*repository.numbers(history)}
     firsts = sorted(number for number in numbers if number - 1 not in numbers)
     return [wal_run(repository, history, Lsn(first * repository.segment_bytes)) for first in firsts]
 
 
 def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, scan: Scan) -> Choice | None:
-    """Where a recovery from this backup stops; None if it is not consistent by then, or a later one gets further."""
+    """Return where a recovery from this backup stops.
+
+    Returns None if the backup is not consistent by then, or a later backup gets further.
+    """
     reached = scan.later or scan.end
     if reached is None or reached < backup.end or scan.stop is None:
         return None
@@ -231,7 +237,7 @@ def choose(repository: Repository, path: Route, backup: Backup, wal: WalRun, sca
 
 
 def rejection_reason(repository: Repository, path: Route, wal: WalRun, scan: Scan) -> str:
-    """Why `choose` rejected a backup."""
+    """Return why a backup cannot be used for the target: it has later commits, or its WAL is damaged or missing."""
     if scan.later:
         return "it has commits after the target"
     number = wal.segments[-1][1] + 1 if wal.segments else repository.number(wal.start)
@@ -240,7 +246,7 @@ def rejection_reason(repository: Repository, path: Route, wal: WalRun, scan: Sca
 
 
 def _incomplete_reason(repository: Repository, path: Route, wal: WalRun, scan: Scan, reached: Lsn) -> str | None:
-    """Why the scanned WAL is incomplete; None if there is no sign of that."""
+    """Return why the scanned WAL is incomplete; None if there is no sign of that."""
     if scan.damaged:
         return f"WAL segment {scan.damaged} is damaged at {reached}"
     if wal.gap:
@@ -255,7 +261,7 @@ def _incomplete_reason(repository: Repository, path: Route, wal: WalRun, scan: S
 
 
 def lost_tail_reason(repository: Repository, wal: WalRun, reached: Lsn) -> str | None:
-    """Evidence that the current history had WAL after the last readable record; None if there is none."""
+    """Return evidence that the current history had WAL after the last readable record; None if there is none."""
     if repository.history.timeline < repository.timeline:
         return f"the history file of timeline {repository.timeline} is missing or damaged"
     timeline, received = repository.health.received or (0, reached)

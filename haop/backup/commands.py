@@ -27,7 +27,9 @@ _SAME = timedelta(minutes=10)  # spans of two repositories that differ by less
 
 
 def health(cluster: Cluster, name: str | None = None) -> Health:
-    """A backup service's own status, which needs no listing of the files; by default that of the first one that runs.
+    """Return the status that a backup service reports of itself, by default that of the first running service.
+
+    It needs no listing of the files.
 
     Raises:
         HaopError: backups are not configured, or the service does not answer.
@@ -46,27 +48,36 @@ def health(cluster: Cluster, name: str | None = None) -> Health:
 
 
 def contents(cluster: Cluster) -> Repository:
-    """The contents of the repository that covers the longest time. Works also while the cluster is down or lost."""
-    return _longest(cluster)[1]
+    """Return the contents of the repository that covers the longest time.
+
+    Works also while the cluster is down or lost.
+    """
+    return _fullest_repository(cluster)[1]
 
 
-def former_histories(cluster: Cluster, found: Repository) -> Sequence[Lineage]:
-    """What upgrades have set aside in that repository. Works also while the cluster is down or lost."""
+def previous_version_backups(cluster: Cluster, found: Repository) -> Sequence[Lineage]:
+    """Return the lineages of backups that major upgrades have set aside in a repository.
+
+    Works also while the cluster is down or lost.
+    """
     if not found.former:
         return ()
     service = fullest_service(cluster)
     with started(cluster, service.name):
-        return service.former_lineages(found)
+        return service.previous_lineages(found)
 
 
 def fullest_service(cluster: Cluster) -> BackupService:
-    """The service of the repository that covers the longest time; it may be stopped."""
+    """Return the service of the repository that covers the longest time; it may be stopped."""
     services = BackupService.all_of(cluster, running=False)
-    return _longest(cluster)[0] if len(services) > 1 else services[0]
+    return _fullest_repository(cluster)[0] if len(services) > 1 else services[0]
 
 
-def _longest(cluster: Cluster) -> tuple[BackupService, Repository]:
-    """That of a replaced host begins late, and a stalled one ends early. Of two equal ones, the first."""
+def _fullest_repository(cluster: Cluster) -> tuple[BackupService, Repository]:
+    """Return the service and contents of the repository that covers the longest time; of equal ones, the first.
+
+    The repository of a replaced host begins late, and a stalled one ends early.
+    """
     found = []
     for service in BackupService.all_of(cluster, running=False):
         is_running = cluster.runtime.state(service.name).state is State.RUNNING
@@ -83,7 +94,7 @@ def _longest(cluster: Cluster) -> tuple[BackupService, Repository]:
 
 
 def offsite_contents(cluster: Cluster) -> Sequence[Lineage]:
-    """The contents of the offsite store. Works also while the cluster is down or lost."""
+    """Return the contents of the offsite store. Works also while the cluster is down or lost."""
     store = OffsiteStore.of(cluster)
     with started(cluster, Offsite.name):
         return store.lineages()
@@ -102,13 +113,13 @@ def take(cluster: Cluster, progress: Progress, *, full: bool, unless_restorable:
     kind = ["first"] if unless_restorable else ["full"] if full else []
     with audited(cluster.project, "backup") as outcome:
         for service in services:
-            with progress.step(f"take a backup{_where(service)}"):
+            with progress.step(f"take a backup{_host_suffix(service)}"):
                 taken.append(repository.parse_backup(service.run("take", *kind).splitlines()[-1]))
         outcome.detail = f"{taken[0].id}, {taken[0].kibibytes // 1024} MiB"
     return taken[0]
 
 
-def _where(service: BackupService) -> str:
+def _host_suffix(service: BackupService) -> str:
     return f" on {service.cluster.project.spec.host_of(service.name)}" if service.archive.second_host else ""
 
 
@@ -116,16 +127,16 @@ def verify(cluster: Cluster, ids: Sequence[str], progress: Progress) -> tuple[Se
     """Read every byte of these backups (default: all) and every WAL record. Returns the IDs and the problems."""
     services, verified, problems = BackupService.all_of(cluster, running=False), list[str](), list[str]()
     for service in services:
-        own = [name for name in ids if _with_backup(services, name) is service]
+        own = [name for name in ids if _service_with_backup(services, name) is service]
         if own or not ids:
             names, found = _verify(service, own, progress)
             verified += names
-            problems += [f"{problem}{_where(service)}" for problem in found]
+            problems += [f"{problem}{_host_suffix(service)}" for problem in found]
     return verified, problems
 
 
-def _with_backup(services: Sequence[BackupService], name: str) -> BackupService:
-    """The service whose repository has that backup; the first, if none has it."""
+def _service_with_backup(services: Sequence[BackupService], name: str) -> BackupService:
+    """Return the service whose repository has the named backup; the first service if none has it."""
     if len(services) > 1:
         for service in services:
             with started(service.cluster, service.name):
@@ -197,7 +208,7 @@ def _starting_at(found: Repository, wal: WalRun, number: int) -> WalRun:
 
 
 def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
-    """A warning if nothing is pruned because `keep` has the unit `m`."""
+    """Return a warning if no backup is pruned because `backup.keep` has the ambiguous unit `m`."""
     archive = spec.sidecars.get(Archive.name)
     if not isinstance(archive, Archive) or not (count := archive.ambiguous_keep):
         return ()
@@ -223,15 +234,15 @@ def prune(services: Sequence[BackupService], confirm: Callable[[Sequence[str]], 
     return removed
 
 
-def mark(cluster: Cluster, name: str, *, kept: bool) -> None:
+def set_kept(cluster: Cluster, name: str, *, kept: bool) -> None:
     """Exempt a backup from pruning, or lift the exemption."""
-    service = _with_backup(BackupService.all_of(cluster), name)
+    service = _service_with_backup(BackupService.all_of(cluster), name)
     with audited(cluster.project, "backup keep" if kept else "backup unkeep") as outcome:
         service.run("keep" if kept else "unkeep", name)
         outcome.detail = name
 
 
-def restore_point(cluster: Cluster, name: str) -> str:
+def create_restore_point(cluster: Cluster, name: str) -> str:
     """Create a restore point; returns its LSN.
 
     Raises:

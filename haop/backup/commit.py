@@ -11,7 +11,10 @@ from haop.model.lsn import Lsn
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """Where a commit record begins. After a restore, two histories can have WAL at one LSN: the timeline says which."""
+    """The LSN at which a commit record begins.
+
+    After a restore, two histories can have WAL at one LSN: the timeline says which.
+    """
 
     lsn: Lsn
     timeline: int | None = None
@@ -42,13 +45,13 @@ class Histories:
             self._descriptions.setdefault(repository.history_of(restore.left), description)
 
     def commit(self, lsn: Lsn, timeline: int) -> Commit:
-        """The commit at a position, with its timeline only if `containing` needs that."""
+        """Return the commit at an LSN, with its timeline only if the LSN alone would be ambiguous."""
         if len(self._descriptions) == 1 or len(self._by_timeline(lsn)) == 1:
             return Commit(lsn)
         return Commit(lsn, timeline)
 
     def containing(self, commit: Commit) -> History | None:
-        """The history of a commit; None if no history has WAL at its position.
+        """Return the timeline history that contains a commit; None if no history has WAL at its position.
 
         Raises:
             Refused: the timeline is missing or wrong; the hint has the choices.
@@ -68,7 +71,7 @@ class Histories:
         raise Refused(problem, hint=f"repeat the command with {' or '.join(choices)}")
 
     def _by_timeline(self, lsn: Lsn) -> dict[int, History]:
-        """The timelines that have the segment of a position, each with the newest history that contains it."""
+        """Return the timelines that have the segment of a position, each with the newest history that contains it."""
         segments, number = self._repository.segments, self._repository.number(lsn)
         found: dict[int, History] = {}
         for history in self._descriptions:

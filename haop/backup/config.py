@@ -95,6 +95,7 @@ class Archive(Sidecar):
         return made
 
     def standbys(self, hosts: Sequence[str]) -> Mapping[str, Sidecar]:
+        """Return the backup service of `second_host` by its name, if that is set; it must be one of `hosts`."""
         if not self.second_host:
             return {}
         if self.second_host not in hosts:
@@ -112,11 +113,14 @@ class Archive(Sidecar):
         return PurePosixPath(self.repository, "wal")
 
     def service(self, context: SidecarContext) -> Service:
-        """The repository is mounted at its host path, so that paths in the container match `haop.toml`."""
+        """Return the definition of the service that archives WAL and takes backups.
+
+        The repository is mounted at its host path, so that paths in the container match `haop.toml`.
+        """
         users = {key: context.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
         lines = [
-            authentication.passfile_line(place, user, context.secrets[f"{key}_PASSWORD"])
-            for place in context.endpoints
+            authentication.passfile_line(endpoint, user, context.secrets[f"{key}_PASSWORD"])
+            for endpoint in context.endpoints
             for key, user in users.items()
         ]
         secrets = {"passfile": "\n".join(lines) + "\n", **({"ca.crt": context.authority} if context.authority else {})}
@@ -133,8 +137,8 @@ class Archive(Sidecar):
                 **({"HAOP_ADMIN": ADMIN} if context.secrets.get(ADMIN_KEY) else {}),
                 "HAOP_REPLICATION_USER": users["REPLICATION"],
                 "HAOP_MONITOR_USER": users["MONITOR"],
-                "HAOP_HOSTS": " ".join(place.host for place in context.endpoints),
-                "HAOP_PORTS": " ".join(str(place.port) for place in context.endpoints),
+                "HAOP_HOSTS": " ".join(endpoint.host for endpoint in context.endpoints),
+                "HAOP_PORTS": " ".join(str(endpoint.port) for endpoint in context.endpoints),
                 "HAOP_TIMES": " ".join(self.times),
                 "HAOP_FULL": f"{self.full_seconds:.0f}",
                 "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
@@ -154,14 +158,17 @@ class Archive(Sidecar):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SecondArchive(Archive):
-    """It receives the WAL and takes its backups by itself, so it needs nothing of the first one's host."""
+    """The backup service on `backup.second_host`, with a repository of its own.
+
+    It receives the WAL and takes its backups by itself, so it needs nothing of the first one's host.
+    """
 
     slots: ClassVar[tuple[str, ...]] = (f"{ARCHIVE}_2",)
     may_have_own_host: ClassVar[bool] = True
 
 
 def archives(sidecars: Mapping[str, Sidecar]) -> dict[str, Archive]:
-    """The services with a repository, by name."""
+    """Return the backup services among the sidecars, by name."""
     return {name: sidecar for name, sidecar in sidecars.items() if isinstance(sidecar, Archive)}
 
 
@@ -213,11 +220,17 @@ class Offsite(Sidecar):
 
     @property
     def required_keys(self) -> tuple[str, ...]:
-        """With SFTP the user is in `haop.toml`, and OFFSITE_KEY may be a private key, which has line breaks."""
+        """The variables of `.env` that must have a value of one line.
+
+        With SFTP the user is in `haop.toml`, and OFFSITE_KEY may be a private key, which has line breaks.
+        """
         return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
 
     def service(self, context: SidecarContext) -> Service:
-        """The keys and the password are in files that only the service can read."""
+        """Return the definition of the service that uploads the backups to the offsite store.
+
+        The keys and the password are in files that only the service can read.
+        """
         if not isinstance(archive := context.sidecars.get(Archive.name), Archive):
             raise BadConfiguration(
                 "[offsite] in haop.toml copies the backups, and there are none", hint="add [backup] with a repository"
@@ -254,7 +267,7 @@ class Offsite(Sidecar):
 
 
 def _host_keys(texts: Sequence[str], host: str, port: str) -> tuple[str, ...]:
-    """The pinned keys, each as ssh-keyscan prints it, with or without the host's name."""
+    """Return the pinned SSH host keys from lines as ssh-keyscan prints them, with or without the host's name."""
     how = f"the host's public keys, as this prints them: ssh-keyscan -p {port} {host}"
     keys = [_HOST_KEY.fullmatch(text.strip()) for text in texts]
     if not keys or not all(keys):

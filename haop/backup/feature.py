@@ -45,6 +45,7 @@ class BackupFeature(Feature):
     runs_scripts = True
 
     def before_up(self, cluster: Cluster) -> None:
+        """Refuse an unsuitable repository folder, and a new, empty cluster in place of a lost one."""
         from haop.backup import folder  # noqa: PLC0415 - see above
 
         replaced = replacement.pending(cluster.project)
@@ -54,22 +55,26 @@ class BackupFeature(Feature):
             folder.check(cluster)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        """Refuse a new cluster on a lost cluster's backups on a remote host."""
         from haop.backup import folder  # noqa: PLC0415 - see above
 
         folder.check_on_host(cluster)
 
     def beside_after_up(self, cluster: Cluster) -> None:
+        """Give the current passwords to the running backup services."""
         for name in archives(cluster.project.spec.sidecars):
             _renew_passwords(cluster, name)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        from haop.backup.recovery import discard_staged_copy  # noqa: PLC0415 - see above
+        """Delete the staged data directory that an interrupted restore has left."""
+        from haop.backup.recovery import discard_staged_data  # noqa: PLC0415 - see above
 
-        discard_staged_copy(cluster, progress)
+        discard_staged_data(cluster, progress)
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
+        """Do a post-restore task if it belongs to the backups: resume archiving, or take the first backup."""
         from haop.backup import post_restore  # noqa: PLC0415 - see above
 
         if task is Task.ARCHIVE and Archive.name in cluster.project.spec.sidecars:
@@ -83,12 +88,13 @@ class BackupFeature(Feature):
         return ()
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
+        """Return a warning if `backup.keep` is ambiguous."""
         from haop.backup import commands  # noqa: PLC0415 - see above
 
         return commands.keep_findings(cluster.project.spec)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-        """The problems of each repository whose service runs."""
+        """Yield the problems of each repository whose service runs."""
         spec = cluster.project.spec
         found = archives(spec.sidecars)
         if len(found) == 1 and len(spec.hosts.machines) > 1 and Offsite.name not in spec.sidecars:
@@ -103,11 +109,13 @@ class BackupFeature(Feature):
             )
         for name, archive in found.items():
             if cluster.runtime.state(name).state is State.RUNNING:
-                yield from (_of_service(spec, name, each) for each in _findings(cluster, status, name, archive))
+                yield from (
+                    _with_repository_named(spec, name, each) for each in _findings(cluster, status, name, archive)
+                )
 
 
-def _of_service(spec: ClusterSpec, name: str, finding: Finding) -> Finding:
-    """With two repositories, say which one."""
+def _with_repository_named(spec: ClusterSpec, name: str, finding: Finding) -> Finding:
+    """Return the finding with its service and host named, if there are two repositories."""
     if finding.node != Archive.name or len(archives(spec.sidecars)) == 1:
         return finding
     return replace(finding, node=name, message=f"on {spec.host_of(name)}: {finding.message}")
@@ -143,7 +151,7 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
         )
         raise  # the other findings of backups are unknown, not over
     if promoted_at := planned_work.promotion_within(cluster.project, _CATCHING_UP):
-        found = _without_last_turn(found, promoted_at)
+        found = _without_stale_times(found, promoted_at)
     yield from assess(
         found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times), service=name
     )
@@ -152,15 +160,21 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
 FEATURE = BackupFeature()
 
 
-def _without_last_turn(found: "Health", promoted_at: datetime) -> "Health":
-    """The times before a promotion are those of this machine's last turn as the source."""
+def _without_stale_times(found: "Health", promoted_at: datetime) -> "Health":
+    """Return the status without the newest backup's time, and without an offsite upload before the promotion.
+
+    Those times are from this machine's last turn as the source.
+    """
     if found.offsite_synced_at and found.offsite_synced_at < promoted_at:
         found = replace(found, offsite_synced_at=None)
     return replace(found, newest=None)
 
 
 def _renew_passwords(cluster: Cluster, name: str) -> None:
-    """Renew the container's copy: the servers refuse old passwords at once, and its restart may be declined."""
+    """Give the current passwords to a backup service's container.
+
+    The servers refuse old passwords at once, and a restart of the service may be declined.
+    """
     if not cluster.deployment.in_containers:
         return
     try:
@@ -172,7 +186,7 @@ def _renew_passwords(cluster: Cluster, name: str) -> None:
 
 
 def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
-    """Whether the repository is on the same device as a node's data."""
+    """Return whether the repository is on the same device as a node's data."""
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.hosts:
         return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.state)
@@ -187,7 +201,7 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
 def assess(
     found: "Health", now: datetime, *, has_primary: bool, scheduled: bool, service: str = Archive.name
 ) -> Iterator[Finding]:
-    """The findings for the status that the backup service reports. Pure."""
+    """Yield the findings for the status that the backup service reports. Pure."""
     yield from _second_writers(found, now)
     if not found.restorable:
         soon = scheduled and not found.backup_error
@@ -307,7 +321,7 @@ def _second_writers(found: "Health", now: datetime) -> Iterator[Finding]:
 
 
 def _same_device(repository: str, data: Path) -> bool:
-    """Whether two folders are on the same device; False if one cannot be inspected."""
+    """Return whether two folders are on the same device; False if one cannot be inspected."""
     try:
         return os.stat(repository).st_dev == data.stat().st_dev  # noqa: PTH116 - a string from haop.toml
     except OSError:

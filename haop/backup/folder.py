@@ -15,7 +15,9 @@ from haop.model.service import State
 
 
 def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False) -> None:
-    """Refuse an unsuitable folder; unless `restoring`, also refuse a new cluster on a lost cluster's backups.
+    """Refuse a folder that is unsuitable as the backup repository.
+
+    Unless `restoring`, also refuse a new cluster on a lost cluster's backups.
 
     With `switching` the caller completes an interrupted change of its history.
 
@@ -33,11 +35,11 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
         raise Refused(f"backup.repository: {folder} is a symbolic link", hint=f"name the folder: {folder.resolve()}")
     if folder.resolve() == root or folder.resolve() in root.parents or root in folder.resolve().parents:
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
-    if not restoring and _has(folder, FETCHING, if_denied=False):
+    if not restoring and _has_file(folder, FETCHING, if_denied=False):
         raise Refused(
             f"{folder} was being filled from the offsite store", hint=Hint("to resume: haop up --from-backup", "up")
         )
-    if _has(folder, SWITCHING, if_denied=False):
+    if _has_file(folder, SWITCHING, if_denied=False):
         if switching:
             return
         raise Refused(f"an upgrade was interrupted while it changed {folder}", hint="repeat that haop upgrade")
@@ -45,12 +47,14 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
         if unexpected := sorted(each.name for each in folder.iterdir() if not may_precede_identifier(each.name)):
             hint = "the backups need a folder of their own: create an empty one"
             raise Refused(f"backup.repository: {folder} has other files, such as {unexpected[0]}", hint=hint)
-    elif not restoring and _is_empty(cluster):
+    elif not restoring and _nodes_are_empty(cluster):
         raise _lost_cluster_error(archive)
 
 
 def require_mounted(cluster: Cluster) -> None:
-    """Refuse a folder that is not the repository, although the service has run. A new one would hide the backups.
+    """Refuse a backup folder that lacks the cluster's repository, as when its disk is not mounted.
+
+    The backup service must have run before. A new repository would hide the backups.
 
     Raises:
         Refused: it is empty or missing.
@@ -65,28 +69,30 @@ def require_mounted(cluster: Cluster) -> None:
 
 
 def _is_repository(cluster: Cluster, name: str) -> bool:
-    """Whether the folder of that service has been one; over hosts, true without its container."""
+    """Return whether a backup service's folder holds a repository; over hosts, True if it has no container."""
     folder = Path(archives(cluster.project.spec.sidecars)[name].repository)
     if not cluster.project.spec.hosts:
-        return has_backups(folder) or _has(folder, SWITCHING, if_denied=False)
+        return has_backups(folder) or _has_file(folder, SWITCHING, if_denied=False)
     containers = cluster.runtime.containers(name)
     paths = (PurePosixPath(folder, file) for file in (IDENTIFIER, SWITCHING))
     return not containers.inspect(name) or any(containers.files.read(name, each) is not None for each in paths)
 
 
 def require_data(cluster: Cluster) -> None:
-    """Refuse a new cluster in place of replaced data that are gone, or have not arrived, whatever the folder has.
+    """Refuse to start a new, empty cluster while restored data are gone or have not arrived.
+
+    The contents of the backup folder do not matter.
 
     Raises:
         Refused: no node has data.
     """
     archive = cluster.project.spec.sidecars.get(Archive.name)
-    if isinstance(archive, Archive) and not cluster.project.spec.hosts and _is_empty(cluster):
+    if isinstance(archive, Archive) and not cluster.project.spec.hosts and _nodes_are_empty(cluster):
         raise _lost_cluster_error(archive)
 
 
 def check_new(base: Path, name: str, project: Path) -> Path:
-    """The folder that `--backup` names, if it can become the repository of a new project. It need not exist.
+    """Return the folder that `--backup` names, if it can become the repository of a new project. It need not exist.
 
     Raises:
         Refused: the hint names the fix.
@@ -113,7 +119,10 @@ def check_new(base: Path, name: str, project: Path) -> Path:
 
 
 def _require_creatable(folder: Path) -> None:
-    """An adoption creates the folder only after its questions and its plan."""
+    """Refuse a folder that does not exist and that this user cannot create.
+
+    An adoption creates the folder only after its questions and its plan.
+    """
     existing = next(each for each in (folder, *folder.parents) if os.path.lexists(each))
     if not existing.is_dir():
         raise Refused(f"--backup: {existing} is a file", hint="choose a folder")
@@ -123,7 +132,7 @@ def _require_creatable(folder: Path) -> None:
 
 
 def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:
-    """Whether a folder is on the disk of Docker's volumes, or without Docker on that of the project."""
+    """Return whether a folder is on the disk of Docker's volumes, or without Docker on that of the project."""
 
     def device(path: Path) -> int:
         return next(each.stat().st_dev for each in (path, *path.parents) if os.path.exists(each))  # noqa: PTH110
@@ -157,12 +166,12 @@ def _lost_cluster_error(archive: Archive) -> Refused:
 
 
 def has_backups(folder: Path) -> bool:
-    """Whether the folder is a repository. A repository may be readable only by the servers' user."""
-    return _has(folder, IDENTIFIER, if_denied=True)
+    """Return whether the folder is a repository. A repository may be readable only by the servers' user."""
+    return _has_file(folder, IDENTIFIER, if_denied=True)
 
 
-def _has(folder: Path, name: str, *, if_denied: bool) -> bool:
-    """Whether the folder contains that file; `if_denied` if this user lacks the permission to check."""
+def _has_file(folder: Path, name: str, *, if_denied: bool) -> bool:
+    """Return whether the folder contains that file; `if_denied` if this user lacks the permission to check."""
     try:
         (folder / name).stat()
     except FileNotFoundError:
@@ -172,7 +181,7 @@ def _has(folder: Path, name: str, *, if_denied: bool) -> bool:
     return True
 
 
-def _is_empty(cluster: Cluster) -> bool:
+def _nodes_are_empty(cluster: Cluster) -> bool:
     runtime = cluster.runtime
     assert runtime.data
     return all(

@@ -12,7 +12,7 @@ from haop.backup.choice import Target
 from haop.backup.config import Offsite, archives
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Backup, History, Lineage, Repository, local_time
-from haop.backup.restore import require_hosts, restorable, restore_node
+from haop.backup.restore import node_to_restore, require_hosts, restorable
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import prepare_machine
@@ -40,7 +40,7 @@ class Request:
 
     target: Target
     accept_loss: bool = False
-    line: str | None = None  # the lineage that --line names
+    lineage: str | None = None  # the lineage that --line names
     ask: Callable[[Sequence[Lineage]], Lineage]  # asks which of several lineages to restore
     confirm: Callable[[str], bool]  # asks whether to continue although commits may be missing
 
@@ -49,14 +49,17 @@ class Origin:
     """The repository or offsite store from which a new cluster is restored."""
 
     def __init__(self, service: BackupService, store: OffsiteStore | None, progress: Progress) -> None:
-        """With a store, the service's repository starts empty, and the needed files are fetched into it."""
+        """Prepare to read the offsite store, or without a store the service's repository.
+
+        With a store, the service's repository starts empty, and the needed files are fetched into it.
+        """
         self._service, self._store, self._progress = service, store, progress
         self._postgres = service.cluster.project.spec.postgres
         self._lineage: Lineage | None = None
         self._fetched: str | None = None  # the first segment
 
     def recovery(self, request: Request) -> Recovery:
-        """Choose the lineage and the backup.
+        """Choose the lineage and the backup for a request, and return the planned recovery.
 
         Raises:
             Refused: the target cannot be reached, or the lineage is ambiguous.
@@ -73,13 +76,13 @@ class Origin:
         try:
             previous_version.require_version(lineage, self._postgres)
             recovery = self._recover(lineage.repository, request)
-            if request.line is None and (concurrent := self._concurrent_timelines(recovery)):
+            if request.lineage is None and (concurrent := self._concurrent_timelines(recovery)):
                 recovery = self._recover(request.ask(concurrent).repository, request)
             _confirm_possible_loss(recovery, request)
             recovery.require_target()
         except Refused as error:
-            if request.line is None and not lineage.repository.ended:
-                previous_version.require_present(
+            if request.lineage is None and not lineage.repository.ended:
+                previous_version.refuse_older_target(
                     request.target, found, SYSTEM_CLOCK.now(), offsite=self._store is not None
                 )
             if others := [str(each) for each in found if each.name != lineage.name]:
@@ -87,9 +90,9 @@ class Origin:
                     f"{error.hint}. Or choose another line with --line: {'. '.join(others)}", includes=[error.hint]
                 )
             raise
-        if lineage.repository.ended and request.line is None:
+        if lineage.repository.ended and request.lineage is None:
             recovery.warnings.append(f"this is the line {lineage}; what was written after that is not in it")
-        elif lineage.restored_at and request.line is None and len(repository.active_lineages(found)) == 1:
+        elif lineage.restored_at and request.lineage is None and len(repository.active_lineages(found)) == 1:
             recovery.warnings.append(f"this is the line {lineage}. For an earlier one see: haop backup list --offsite")
         return recovery
 
@@ -111,17 +114,17 @@ class Origin:
             found.append(
                 Lineage(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
             )
-        return [*found, *self._service.former_lineages(own)]
+        return [*found, *self._service.previous_lineages(own)]
 
     def _choose(self, found: Sequence[Lineage], request: Request) -> Lineage:
-        if request.line and request.line.removeprefix(_TIMELINE).isdecimal():
-            timeline = int(request.line.removeprefix(_TIMELINE))
+        if request.lineage and request.lineage.removeprefix(_TIMELINE).isdecimal():
+            timeline = int(request.lineage.removeprefix(_TIMELINE))
             if timeline in {1, *found[0].repository.histories}:
                 return replace(found[0], repository=_up_to_timeline(found[0].repository, timeline))
-        if request.line:
-            lineage = next((each for each in found if each.name == request.line), None)
+        if request.lineage:
+            lineage = next((each for each in found if each.name == request.lineage), None)
             if lineage is None:
-                raise Refused(f"there is no line '{request.line}'", hint=". ".join(map(str, found)))
+                raise Refused(f"there is no line '{request.lineage}'", hint=". ".join(map(str, found)))
         elif len(possible := self._candidates(found)) > 1:
             with self._progress.step("read the last commit of each line"):
                 possible = [replace(each, commit=self._last_commit_of(each)) for each in possible]
@@ -129,7 +132,7 @@ class Origin:
         else:
             (lineage,) = possible
         if self._service.read_only and lineage.name in found[0].repository.former:
-            self._service = self._service.former(lineage.name)
+            self._service = self._service.previous_version(lineage.name)
         elif not self._store and lineage.name != repository.ORIGINAL_LINEAGE:
             hint = (
                 "move that folder elsewhere, name it as backup.repository in the haop.toml of a project that is not "
@@ -143,7 +146,7 @@ class Origin:
         return lineage
 
     def _candidates(self, found: Sequence[Lineage]) -> Sequence[Lineage]:
-        """The lineages that may be production."""
+        """Return the lineages that may be production."""
         if self._store:
             return repository.active_lineages(found)
         return [lineage for lineage in found if lineage.name not in found[0].repository.former]
@@ -174,7 +177,10 @@ class Origin:
             self._fetched = min(segment[:8], first[:8]) + min(segment[8:], first[8:])
 
     def _concurrent_timelines(self, recovery: Recovery) -> Sequence[Lineage]:
-        """In format 2, a restored cluster wrote to the original's store, and both may have run at the same time."""
+        """Return the timelines that were written at the same time, as lineages to choose from; usually none.
+
+        In format 2, a restored cluster wrote to the original's store, and both may have run at the same time.
+        """
         content, history = recovery.repository, recovery.route.history
         if history != content.history or recovery.route.lsn:
             return ()
@@ -199,7 +205,10 @@ class Origin:
 
 
 def _overlap_start(content: Repository, fork: Fork) -> datetime | None:
-    """When the child timeline was first written, if its parent was written later and no restore abandoned it."""
+    """Return when a fork's child timeline was first written, if its parent was still written afterwards.
+
+    Returns None otherwise, and if a restore has abandoned the parent.
+    """
     own = [each for (timeline, _), each in sorted(content.segments.items()) if timeline == fork.timeline]
     later = [each.written for (timeline, _), each in content.segments.items() if timeline > fork.timeline]
     if not own or not later or own[-1].abandoned or any(each.left == fork.timeline for each in content.restores):
@@ -208,7 +217,10 @@ def _overlap_start(content: Repository, fork: Fork) -> datetime | None:
 
 
 def _confirm_possible_loss(recovery: Recovery, request: Request) -> None:
-    """Ask if commits before the target time may be missing, without proof. No data are overwritten here."""
+    """Ask the operator whether to continue if commits before the target time may be missing, without proof.
+
+    No data are overwritten here.
+    """
     chosen, (_, until) = recovery.choice, recovery.repository.last_segment
     if recovery.accept_loss or not recovery.route.time:
         return
@@ -230,19 +242,19 @@ def _confirm_possible_loss(recovery: Recovery, request: Request) -> None:
 
 
 def _up_to_timeline(content: Repository, timeline: int) -> Repository:
-    """The repository without the timelines after `timeline`."""
+    """Return the repository without the timelines after `timeline`."""
     restores = tuple(each for each in content.restores if each.left < timeline)
     return replace(content, timeline=timeline, restores=restores, health=replace(content.health, received=None))
 
 
 def _last_commit(service: BackupService, content: Repository, history: History, first: int) -> datetime | None:
-    """The time of the last commit in the WAL from segment `first` on."""
+    """Return the time of the last commit in the WAL from segment `first` on."""
     wal = choice.wal_run(content, history, Lsn(first * content.segment_bytes))
     return service.scan(wal.arguments()).commit
 
 
-def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recovery, Origin]:
-    """Give the first node the restored data; `haop up` then starts the cluster.
+def restore_first_node(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recovery, Origin]:
+    """Restore a backup onto the first node of a cluster without data; `haop up` then starts the cluster.
 
     Raises:
         Refused: a node has data, another cluster uses the repository, or the target cannot be reached.
@@ -263,8 +275,8 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     apply(cluster, progress)
     _require_empty(cluster, [*spec.application.volumes])
     with _services_stopped_on_error(cluster):
-        service = _best(services, request.target)
-    node = restore_node(service, spec.nodes[0].name)
+        service = _best_service(services, request.target)
+    node = node_to_restore(service, spec.nodes[0].name)
     with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
         cluster.runtime.start(service.service)
         found = service.read(nowait=True)
@@ -291,8 +303,8 @@ def begin(cluster: Cluster, request: Request, progress: Progress) -> tuple[Recov
     return recovery, origin
 
 
-def _best(services: Sequence[BackupService], target: Target) -> BackupService:
-    """Of the repositories that have a backup for the target, the one with the latest WAL."""
+def _best_service(services: Sequence[BackupService], target: Target) -> BackupService:
+    """Return the backup service with the latest WAL, preferring those that have a backup for the target."""
     if len(services) == 1:
         return services[0]
 
@@ -310,7 +322,7 @@ def _best(services: Sequence[BackupService], target: Target) -> BackupService:
 
 
 def note_of_new_cluster(recovery: Recovery) -> str:
-    """The history file's note, which gives the new cluster another writer name than its source."""
+    """Return the note for the timeline history file that gives a restored cluster its own writer name."""
     end, _ = recovery.repository.last_segment
     writer = f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}-{secrets.token_hex(2)}"
     return repository.note(recovery.repository.history, end, writer)

@@ -10,7 +10,7 @@ _ESCAPE = re.compile(r"\\(\\|\+[0-9A-Fa-f]{6}|[0-9A-Fa-f]{4}|)")
 
 
 def quoted(name: str, keywords: Collection[str] = ()) -> str:
-    r"""A name as SQL needs it, on one line.
+    r"""Return a name as an SQL identifier on one line, quoted only if necessary.
 
     >>> print(quoted("orders"), quoted("user", {"user"}), quoted('a"b'), quoted("a\nb"))
     orders "user" "a""b" U&"a\+00000Ab"
@@ -28,7 +28,7 @@ def format_table_name(table: tuple[str, str]) -> str:
 
 
 def parse_table_name(text: str) -> tuple[str, str]:
-    """Schema and name of a table; both may be quoted as in SQL.
+    """Return the schema and name of a table from a text in which both may be quoted as in SQL.
 
     >>> parse_table_name("orders"), parse_table_name('app."What is.it"')
     (('public', 'orders'), ('app', 'What is.it'))
@@ -42,7 +42,7 @@ def parse_table_name(text: str) -> tuple[str, str]:
 
 
 def parse_schema_name(text: str) -> str:
-    """The name of a schema, which may be quoted as in SQL.
+    """Return the name of a schema, which may be quoted as in SQL.
 
     Raises:
         Refused: the text is not a valid name.
@@ -59,7 +59,7 @@ def require_name(text: str) -> None:
 
 
 def _split_identifier(text: str) -> list[str]:
-    """The names between the dots; none if the text is anything else."""
+    """Split a qualified SQL name at its dots, and unquote the names; none if the text is invalid."""
     require_name(text)
     parts = []
     for has_escapes, in_quotes, plain in _PART.findall(text):
@@ -75,5 +75,8 @@ def _split_identifier(text: str) -> list[str]:
 
 
 def _unescape(escape: re.Match[str]) -> str:
-    """Raises ValueError if the backslash is not followed by the number of a character."""
+    """Return the character of an escape in a `U&` identifier.
+
+    Raises ValueError if the backslash is not followed by the number of a character.
+    """
     return "\\" if escape[1] == "\\" else chr(int(escape[1], 16))

@@ -37,7 +37,7 @@ _ENTRIES = {
     "suspect": _Entry.HISTORY | _Entry.EARLY,  # backups that may have damaged data, although a later one has passed
     "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup
     "README.txt": _Entry.HISTORY | _Entry.EARLY,
-    "offsite.begun": _Entry.HISTORY,  # there is an offsite copy, so backup.sh records what it moves and removes
+    "offsite.begun": _Entry.HISTORY,  # there is an offsite backup, so backup.sh records what it moves and removes
     "offsite.line": _Entry.HISTORY,  # this cluster's lineage in the store (offsite_line.sh)
     "offsite.restored": _Entry.HISTORY,  # a restored cluster has taken over, and needs a new lineage
     "offsite.removed": _Entry.HISTORY,  # pruned files, to remove from the store
@@ -45,7 +45,7 @@ _ENTRIES = {
     "offsite.going": _Entry.HISTORY,  # those of them that offsite.sh is working on
     "offsite.backups": _Entry.HISTORY,  # the newest backup in the store
     "relatives": _Entry.EARLY,  # the system identifiers that upgrades have made of each other
-    "former": _Entry.EARLY,  # former histories, each a repository
+    "former": _Entry.EARLY,  # the backups of previous versions, each in a repository of its own
     "lost+found": _Entry.EARLY,  # of a new disk
     FETCHING: _Entry.EARLY,
 }
@@ -56,5 +56,5 @@ HISTORY_FILES = tuple(name for name, entry in _ENTRIES.items() if _Entry.HISTORY
 
 
 def may_precede_identifier(name: str) -> bool:
-    """Whether a folder with this entry can still become a new repository."""
+    """Return whether a folder with this entry can still become a new repository."""
     return _Entry.EARLY in _ENTRIES.get(name, _Entry(0)) or name.startswith(_EARLY_PREFIXES)

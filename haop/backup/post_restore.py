@@ -1,4 +1,7 @@
-"""The backups' part of the last steps after the data were replaced. Each function is safe to repeat."""
+"""The post-restore tasks of the backups, which run after the cluster's data were replaced.
+
+Each function is safe to repeat.
+"""
 
 from haop.backup import commands, folder
 from haop.backup.config import Archive, Offsite, archives
@@ -17,7 +20,9 @@ _SEE_WHY = f"see why: haop logs --node {Archive.name}"
 
 
 def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bool) -> None:
-    """Run the backup services, in their present form, on the history of the running primary.
+    """Start the backup services with their current configuration, to archive the WAL of the running primary.
+
+    With `is_other_cluster`, the backups of the previous system identifier are first set aside.
 
     Raises:
         HaopError: the repository cannot be used.
@@ -47,14 +52,14 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
 
 
 def begin_offsite_line(cluster: Cluster) -> None:
-    """Upload to a new lineage of the store, so that a restore takes that of the cluster's predecessor as ended."""
+    """Make offsite backups go to a new lineage, so that a restore regards the predecessor's lineage as ended."""
     # Without the mark `haop status` reports a second writer, and a restore asks for the lineage.
     with tolerated("the offsite copy has no new lineage"), started(cluster, Archive.name):
         BackupService.of(cluster).run("restored")
 
 
 def await_archive(cluster: Cluster) -> None:
-    """Wait until it receives the primary's WAL. Raises `HaopError` if it does not."""
+    """Wait until every backup service receives the primary's WAL. Raises `HaopError` if one does not."""
     wait_until(lambda: _receives_wal(cluster), deadline=_START_SECONDS, waiting_for="the archive", hint=_SEE_WHY)
     if cluster.project.spec.zero_loss:  # from here on, commits wait for it
         cluster.engine.converge(cluster.services(), NO_PROGRESS)
@@ -71,7 +76,7 @@ def _receives_wal(cluster: Cluster) -> bool:
 
 
 def _switch_history(cluster: Cluster) -> None:
-    """Another cluster's history is set aside, and one that was set aside for this primary comes back; see former.sh."""
+    """Set aside the backups of another system identifier, and bring back those of the primary; see former.sh."""
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     arguments = ("switch", primary.server.system_identifier)

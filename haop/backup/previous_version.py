@@ -1,6 +1,6 @@
-"""What the operator is told about former histories: the backups that an upgrade has set aside. Pure.
+"""Tells the operator how to restore the backups of the previous version, which an upgrade has set aside. Pure.
 
-Only the programs of their own major version can read them, so they are restored into a copy.
+Only the programs of their own major version can read them, so they are restored into a staging cluster.
 """
 
 from collections.abc import Sequence
@@ -13,18 +13,18 @@ from haop.errors import Refused
 
 
 def copy_command(lineage: Lineage, *, offsite: bool) -> str:
-    """The command that restores the latest state of a lineage."""
+    """Return the `haop copy` command that restores the latest state of a lineage into a staging cluster."""
     version = lineage.repository.postgres or "VERSION"
     return f"haop copy ../postgres{version}{' --offsite' if offsite else ''} --line {lineage.name} --postgres {version}"
 
 
-def require_present(target: Target, lineages: Sequence[Lineage], now: datetime, *, offsite: bool) -> None:
-    """Refuse a target that a former history among these lineages has.
+def refuse_older_target(target: Target, lineages: Sequence[Lineage], now: datetime, *, offsite: bool) -> None:
+    """Refuse a recovery target that lies in the backups of a previous version among these lineages.
 
     Raises:
         Refused: the hint has the command that restores it.
     """
-    if not (having := [lineage for lineage in lineages if _has(lineage, target, now)]):
+    if not (having := [lineage for lineage in lineages if _has_target(lineage, target, now)]):
         return
     option = f"--to-time '{target.time.astimezone().isoformat(' ')}'" if target.time else f"--to-name {target.name}"
     commands = " or ".join(f"{copy_command(lineage, offsite=offsite)} {option}" for lineage in having)
@@ -35,7 +35,7 @@ def require_present(target: Target, lineages: Sequence[Lineage], now: datetime, 
     )
 
 
-def _has(lineage: Lineage, target: Target, now: datetime) -> bool:
+def _has_target(lineage: Lineage, target: Target, now: datetime) -> bool:
     ended = lineage.repository.ended
     if not ended or not (target.name or (target.time and target.time <= ended)):  # every history has the same LSNs
         return False

@@ -1,4 +1,4 @@
-"""Point-in-time recovery into a copy of the data directory, from the best undamaged backup and pre-scanned WAL."""
+"""Point-in-time recovery into a separate data directory, from the best undamaged backup and pre-scanned WAL."""
 
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
@@ -23,14 +23,14 @@ _ATTEMPTS = 4  # each waits some seconds for the archive
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """The result of checking a restored copy."""
+    """The result of checking a temporary restore: its indexes, and a query."""
 
     indexes_valid: bool  # pg_amcheck found no corrupt index
     lines: tuple[str, ...]  # the query's result, columns separated by "|"
 
 
 class Recovery:
-    """One recovery. The constructor scans the WAL, and changes nothing."""
+    """A point-in-time recovery to one target. The constructor scans the WAL, and changes nothing."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class Recovery:
         for may_lose in dict.fromkeys((accept_loss and len(services) == 1, accept_loss)):
             for service in sorted(services, key=lambda each: not each.has_node):
                 try:
-                    recovery = cls._of_service(service, target, progress, accept_loss=may_lose)
+                    recovery = cls._plan_with_service(service, target, progress, accept_loss=may_lose)
                 except Refused as error:
                     refusals.append(error)
                 else:
@@ -83,15 +83,17 @@ class Recovery:
         raise refusals[0]
 
     @classmethod
-    def _of_service(cls, service: BackupService, target: Target, progress: Progress, *, accept_loss: bool) -> Self:
+    def _plan_with_service(
+        cls, service: BackupService, target: Target, progress: Progress, *, accept_loss: bool
+    ) -> Self:
         with progress.step("read the WAL"):
             for _ in range(_ATTEMPTS):
                 found = service.read()
                 try:
                     recovery = cls(service, found, target, accept_loss=accept_loss)
                 except Refused:
-                    previous_version.require_present(
-                        target, service.former_lineages(found), SYSTEM_CLOCK.now(), offsite=False
+                    previous_version.refuse_older_target(
+                        target, service.previous_lineages(found), SYSTEM_CLOCK.now(), offsite=False
                     )
                     raise
                 if not recovery._archive_is_behind():
@@ -115,13 +117,17 @@ class Recovery:
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
                 continue
             self._fetch(backup)
-            found = self._stop_before(backup, self._before.lsn) if self._before else self._stop(backup, self.route)
+            found = (
+                self._find_stop_before(backup, self._before.lsn)
+                if self._before
+                else self._find_stop(backup, self.route)
+            )
             if found:
                 return replace(found, missing=found.missing or self._archive_lag)
         hint = "see all damage: haop backup verify"
         raise Refused(f"cannot restore {self.route.title}: {'; '.join(self.warnings)}", hint=hint)
 
-    def _stop(self, backup: Backup, route: Route) -> Choice | None:
+    def _find_stop(self, backup: Backup, route: Route) -> Choice | None:
         wal = choice.wal_run(self.repository, route.history, backup.start)
         scan = self.service.scan(wal.arguments(route.time, route.lsn, backup.end))
         if not (found := choice.choose(self.repository, route, backup, wal, scan)):
@@ -129,12 +135,12 @@ class Recovery:
             self._warn(f"backup {backup.id} cannot be used: {reason}")
         return found
 
-    def _stop_before(self, backup: Backup, commit: Lsn) -> Choice | None:
+    def _find_stop_before(self, backup: Backup, commit: Lsn) -> Choice | None:
         effect = CommitReader(self.service.run, self.repository, self.route).first_effect(commit, backup.start)
         if effect < backup.end:
             self._warn(f"backup {backup.id} cannot be used: it ended while the database was being dropped")
             return None
-        found = self._stop(backup, replace(self.route, lsn=effect))
+        found = self._find_stop(backup, replace(self.route, lsn=effect))
         if found and effect < commit:
             meanwhile = choice.wal_run(self.repository, self.route.history, effect)
             if last := self.service.scan(meanwhile.arguments(lsn=commit)).commit:
@@ -149,7 +155,10 @@ class Recovery:
             self.warnings.append(text)
 
     def may_be_complete(self) -> bool:
-        """Whether no commit may be lost: the WAL after the damage has no transaction before the target time."""
+        """Return whether the WAL after a gap or damage has no transaction before the target time.
+
+        The recovery may then lose no commit.
+        """
         if not self.route.time:
             return False
         size, found = self.repository.segment_bytes, self.repository
@@ -173,15 +182,17 @@ class Recovery:
             raise Refused(f"cannot restore {self.route.title}: {problems}", hint=hint)
 
     def run(self, say: Callable[[str], None], *purpose: str, node: str | None = None) -> Generator[bytes, None, None]:
-        """Recover the copy, and yield the script's output. Falls back to an older backup if one is damaged.
+        """Recover a backup into a separate data directory, and yield the script's output.
+
+        Falls back to an older backup if one is damaged.
 
         Args:
             say: called with each step.
-            purpose: what the script does with the copy; see `recover` in `templates/backup/restore.sh`.
-            node: the node whose data the copy will replace; None: the copy is deleted afterwards.
+            purpose: what the script does with the recovered data; see `recover` in `templates/backup/restore.sh`.
+            node: the node whose data they will replace; None: they are deleted afterwards.
 
         Raises:
-            HaopError: the recovery failed; the copy is deleted.
+            HaopError: the recovery failed; the recovered data are deleted.
         """
         damaged: list[str] = []
 
@@ -217,16 +228,16 @@ class Recovery:
         self.choice = self._choose()
 
     def audit(self, database: str, query: str, say: Callable[[str], None]) -> Audit:
-        """Restore a temporary copy, check its indexes, run a query on it, and delete it."""
+        """Recover into a temporary data directory, check its indexes, run a query on it, and delete it."""
         with closing(self.run(say, "audit", database, query)) as pieces:
             state, *lines = b"".join(pieces).decode().splitlines()
         return Audit(state == "whole", tuple(lines))
 
     def stage(self, node: str, progress: Progress, *purpose: str) -> None:
-        """Recover the copy next to a node's data directory, and check it before it replaces that directory.
+        """Recover a backup next to a node's data directory, and check the result before it replaces that directory.
 
         Raises:
-            Refused: a database of the copy cannot be opened; the copy is deleted.
+            Refused: a database cannot be opened; the recovered data are deleted.
         """
         with progress.step(f"recover {self.route.title}") as say:
             lines = b"".join(self.run(say, *purpose, node=node)).decode().splitlines()
@@ -258,8 +269,8 @@ class Recovery:
         return [*self.warnings, *([f"{missing}: the restore ends before that ({reached})"] if missing else [])]
 
 
-def discard_staged_copy(cluster: Cluster, progress: Progress) -> None:
-    """Delete the staged copy that an interrupted command left, once no node needs it any more."""
+def discard_staged_data(cluster: Cluster, progress: Progress) -> None:
+    """Delete the staged data directory that an interrupted restore left, once no node needs it any more."""
     node = RESTORING_NODE.read(cluster.project) or ""
     if Archive.name in cluster.project.spec.sidecars and node in cluster.services():
         with progress.step("clean up after the restore"):

@@ -2,7 +2,7 @@
 
 A lineage is the backups and WAL that one cluster has written; `--line`, messages and the store call it a "line". A
 cluster restored from backups starts a new lineage, and so does an upgrade to another major version, after which the
-lineage before is a "former history". `layout.py` explains the names of a repository's files.
+lineage before holds the backups of the previous version. `layout.py` explains the names of a repository's files.
 """
 
 import re
@@ -90,25 +90,25 @@ class History:
         return cls(timeline, tuple(forks), own, next((note[4] for note in reversed(notes) if note), ORIGINAL))
 
     def end_of(self, timeline: int) -> Lsn | None:
-        """The LSN at which this history forks from an ancestor timeline."""
+        """Return the LSN at which this history forks from an ancestor timeline."""
         return next((fork.at for fork in self.forks if fork.timeline == timeline), None)
 
     def has(self, timeline: int, lsn: Lsn) -> bool:
-        """Whether the WAL of that timeline up to that position is part of this history."""
+        """Return whether the WAL of `timeline` up to `lsn` is part of this history."""
         end = self.end_of(timeline)
         return timeline == self.timeline or (end is not None and lsn <= end)
 
     def timeline_at(self, lsn: Lsn) -> int:
-        """The timeline of the record that starts at `lsn`."""
+        """Return the timeline of the record that starts at `lsn`."""
         return next((fork.timeline for fork in self.forks if lsn < fork.at), self.timeline)
 
     def timeline_of(self, number: int, size: int) -> int:
-        """The timeline in whose file a segment is read: the newest one that began before the segment's end."""
+        """Return the timeline in whose file a segment is read: the newest one that began before the segment's end."""
         return self.timeline_at(Lsn((number + 1) * size - 1))
 
 
 def note(before: History, end: Lsn, writer: str) -> str:
-    """The note that a restore writes into its timeline's history file; the script prepends the time.
+    """Return the note that a restore writes into its timeline's history file; the script prepends the time.
 
     Args:
         before: the history that the restore abandons.
@@ -186,7 +186,7 @@ class Health:
     reinitialised: bool = False  # within the last week, although the cluster had an archive before
     offsite_synced_at: datetime | None = None  # the offsite store is complete up to this time
     offsite_backup: str = ""  # the newest backup in the offsite store
-    offsite_error: str | None = None  # why a later offsite copy failed
+    offsite_error: str | None = None  # why a later offsite backup failed
     offsite_error_since: datetime | None = None
     test_error: str | None = None  # why the last restore test failed
     unsound_backup: str | None = None  # a test has found damaged data in it, and none has passed since
@@ -228,20 +228,20 @@ class Repository:
         return self.history_of(self.timeline)
 
     def history_of(self, timeline: int) -> History:
-        """The history of a timeline; if its history file is lost, the history of the closest earlier one."""
+        """Return the history of a timeline; if its history file is lost, the history of the closest earlier one."""
         known = max((each for each in self.histories if each <= timeline), default=None)
         return self.histories[known] if known else History(1)
 
     def number(self, lsn: Lsn) -> int:
-        """The number of the segment that contains `lsn`."""
+        """Return the number of the segment that contains `lsn`."""
         return lsn.position // self.segment_bytes
 
     def name(self, timeline: int, number: int) -> str:
-        """The name of a segment's file."""
+        """Return the file name of a WAL segment."""
         return Lsn(number * self.segment_bytes).segment(timeline, self.segment_bytes)
 
     def numbers(self, history: History) -> list[int]:
-        """The numbers of a history's archived segments, in order."""
+        """Return the numbers of a history's archived segments, in order."""
         size = self.segment_bytes
         return sorted(number for timeline, number in self.segments if history.timeline_of(number, size) == timeline)
 
@@ -254,16 +254,16 @@ class Repository:
         return Lsn(number * self.segment_bytes), max(known, default=None)
 
     def chain(self, backup: Backup) -> list[str]:
-        """The IDs of a backup and of its parents."""
+        """Return the IDs of a backup and of its parents."""
         parent = next((each for each in self.backups if each.id == backup.parent), None)
         return [*(self.chain(parent) if parent else ()), backup.id]
 
     def is_usable(self, backup: Backup) -> bool:
-        """Whether the backup is undamaged and belongs to the current history."""
+        """Return whether the backup is undamaged and belongs to the current history."""
         return backup.intact and self.history.has(backup.timeline, backup.end)
 
     def is_standalone(self, backup: Backup) -> bool:
-        """Whether the WAL after the backup was pruned, while the backup or one of its children is kept."""
+        """Return whether the WAL after the backup was pruned, while the backup or one of its children is kept."""
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
         kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled or each.passed)
@@ -289,7 +289,7 @@ class Repository:
         return tuple(found)
 
     def _segment_runs(self) -> Iterator[tuple[int, int]]:
-        """The first and last segment of each run of the current history without a gap or known damage."""
+        """Yield the first and last segment of each run of the current history without a gap or known damage."""
         history, first, last, continues = self.history, None, 0, False
         for number in self.numbers(history):
             timeline = history.timeline_of(number, self.segment_bytes)
@@ -334,7 +334,7 @@ def parse(lines: Iterable[str]) -> Repository:
     segments, histories = _segments(files, size), _histories(texts)
     backups, unreadable = _backups(texts, files, histories.values())
     restored = [each for each in histories.values() if each.restore]
-    restores = [*_undone(texts["undone"]), *(each.restore for each in restored if each.restore)]
+    restores = [*_parse_restores(texts["undone"]), *(each.restore for each in restored if each.restore)]
     current = [timeline for (timeline, _), each in segments.items() if not each.abandoned]
     return Repository(
         backups=backups,
@@ -342,7 +342,7 @@ def parse(lines: Iterable[str]) -> Repository:
         segments=segments,
         damaged=frozenset(texts["damaged"]),
         histories=histories,
-        points=tuple(_points(texts["points"])),
+        points=tuple(_parse_points(texts["points"])),
         segment_bytes=size,
         health=parse_health(lines),
         restores=tuple(sorted(restores, key=lambda each: each.at)),
@@ -462,7 +462,7 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
 
 
 def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
-    """The lineages that may be production.
+    """Return the lineages that may be production.
 
     A lineage has ended if an upgrade has set it aside, or if another was created after its last write.
     """
@@ -478,7 +478,10 @@ def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
 
 
 def likely_production(lineages: Sequence[Lineage]) -> Lineage | None:
-    """The oldest lineage, if it also has the latest commit: it then outlived the clusters restored from it."""
+    """Return the oldest lineage if it also has the latest commit, else None.
+
+    Such a lineage has outlived the clusters restored from it.
+    """
     oldest, *others = sorted(lineages, key=lambda lineage: lineage.restored_at or _NEVER)
     is_last = oldest.commit and all((other.commit or other.last_write or _NEVER) < oldest.commit for other in others)
     return oldest if is_last else None
@@ -505,14 +508,14 @@ def _histories(texts: Mapping[str, Sequence[str]]) -> dict[int, History]:
 def _backups(
     texts: Mapping[str, Sequence[str]], files: Sequence[tuple[str, int, datetime]], histories: Iterable[History]
 ) -> tuple[tuple[Backup, ...], tuple[str, ...]]:
-    """The backups that have files, and the IDs of backups whose .info is missing or damaged."""
+    """Return the backups that have files, and the IDs of backups whose .info is missing or damaged."""
     contents: dict[str, dict[str, int]] = defaultdict(dict)
     for path, size, _ in files:
         if match := _BACKUP_FILE.fullmatch(path):
             contents[match[1]][match[2]] = size
     forks = {(str(fork.timeline), fork.at) for history in histories for fork in history.forks}
     found: dict[str, Backup] = {}
-    ordered, tried = _in_order(texts, contents), "".join(texts.get("tried", ()))
+    ordered, tried = _sorted_backups(texts, contents), "".join(texts.get("tried", ()))
     has_passed = any(each.id == tried for each in ordered)
     suspects = {*texts.get("suspect", ()), *texts.get("unsound", ())}
     for backup in ordered:
@@ -535,8 +538,11 @@ def _backups(
     return tuple(found.values()), tuple(sorted(contents.keys() - found.keys()))
 
 
-def _in_order(texts: Mapping[str, Sequence[str]], names: Iterable[str]) -> list[Backup]:
-    """The backups with a readable .info, the oldest first. The WAL decides, because a clock may have been wrong."""
+def _sorted_backups(texts: Mapping[str, Sequence[str]], names: Iterable[str]) -> list[Backup]:
+    """Return the backups with a readable .info, the oldest first.
+
+    The WAL decides, because a clock may have been wrong.
+    """
     found = []
     for name in names:
         with suppress(ValueError):
@@ -544,14 +550,14 @@ def _in_order(texts: Mapping[str, Sequence[str]], names: Iterable[str]) -> list[
     return sorted(found, key=lambda each: (each.timeline, each.start, each.id))
 
 
-def _points(lines: Sequence[str]) -> Iterator[Point]:
+def _parse_points(lines: Sequence[str]) -> Iterator[Point]:
     for line in lines:
         with suppress(ValueError):
             lsn, at, name, timeline = line.split()
             yield Point(name, Lsn.parse(lsn), _parse_time(at), int(timeline))
 
 
-def _undone(lines: Sequence[str]) -> Iterator[Restore]:
+def _parse_restores(lines: Sequence[str]) -> Iterator[Restore]:
     for line in lines:
         with suppress(ValueError):
             _, until, timeline = line.split()
@@ -563,7 +569,7 @@ def _start_time(backup: str) -> datetime:
 
 
 def _parse_time(text: str) -> datetime:
-    """Seconds since 1970, or a time in UTC as rclone prints it."""
+    """Parse seconds since 1970, or a time in UTC as rclone prints it."""
     if "T" in text:
         return datetime.fromisoformat(text).replace(tzinfo=UTC)
     try:

@@ -12,7 +12,10 @@ from haop.system.dialogue import Operator, on_interrupt
 
 
 def restore_cluster(cluster: Cluster, plan: restore.Plan, operator: Operator) -> tuple[Assessment, str | None]:
-    """Ask, then replace the data of the cluster. Also returns a line that says where the old data are."""
+    """Ask for confirmation, then replace the cluster's data with a restore.
+
+    Returns the cluster's status, and a line that says where the old data are.
+    """
     if not operator.assumes_yes:
         operator.remark(f"{str(plan)[0].upper()}{str(plan)[1:]}.")
         operator.confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
@@ -29,9 +32,9 @@ def up_from_backup(
     *,
     prune: bool,
 ) -> tuple[Cluster, Assessment]:
-    """Restore the first node, `report` that, and start the cluster from it."""
+    """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster."""
     cluster = placement.for_up(up.follow_changes(cluster, operator), operator)
-    recovery, origin = from_backup.begin(cluster, request, operator)
+    recovery, origin = from_backup.restore_first_node(cluster, request, operator)
     report(recovery)
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)
     if problem := origin.fetch_rest():
@@ -39,8 +42,8 @@ def up_from_backup(
     return cluster, assessment
 
 
-def start_copy(source: Cluster, cluster: Cluster, operator: Operator) -> Assessment:
-    """Say how a new copy differs from its source, and start it."""
+def start_staging_cluster(source: Cluster, cluster: Cluster, operator: Operator) -> Assessment:
+    """Tell the operator how a new staging cluster differs from its source, and start it."""
     operator.remark(f"the copy differs from {source.project.root}:")
     for difference in differences.between(source.project, cluster.project, {}):
         operator.remark(f"  {difference}")
@@ -49,11 +52,12 @@ def start_copy(source: Cluster, cluster: Cluster, operator: Operator) -> Assessm
 
 
 def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
+    """Return the sentence that tells the operator what a rebuild of the node would do."""
     return rejoin.plan_rebuild(cluster, node) + (f"; {restore.plan_seed(cluster)}" if with_backup else "")
 
 
 def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: bool) -> str:
-    """Clone a node again, from the newest backup if that is wanted; returns what was done."""
+    """Clone a node again, from the primary or `with_backup` from the newest backup; return what was done."""
     state = f"unless it is a standby again, {node} still has its old data: haop status"
     with on_interrupt(operator.caution, lambda: state):
         return rejoin.rebuild(cluster, node, operator, seed=restore.seed_standby if with_backup else None)

@@ -48,7 +48,7 @@ class Plan:
 
 
 def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Plan:
-    """Choose the backup and the node, and read the WAL; changes nothing.
+    """Plan a restore of the whole cluster: choose the backup and the node, and read the WAL; changes nothing.
 
     Raises:
         Refused: there are no backups, or the target cannot be reached.
@@ -68,13 +68,13 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
     recovery = Recovery.of_running(cluster, target, progress, accept_loss=accept_loss)
-    return Plan(recovery, restore_node(recovery.service, primary.name), pairing.follower_of(cluster.project.records))
+    return Plan(recovery, node_to_restore(recovery.service, primary.name), pairing.follower_of(cluster.project.records))
 
 
 def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
     """Refuse while the state of a node is unknown: the node could keep running with its old data.
 
-    With `despite_lost`, except for nodes that the engine has lost, too. Returns these.
+    With `despite_lost`, nodes that the replication engine has lost, too, are not refused but returned.
     """
     states = {node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}
     unknown = [name for name, found in states.items() if found.state is State.UNKNOWN]
@@ -86,8 +86,11 @@ def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
     return unknown
 
 
-def restore_node(service: BackupService, primary: str) -> str:
-    """The node that gets the restored data: one on the repository's host if there is one, which saves a copy."""
+def node_to_restore(service: BackupService, primary: str) -> str:
+    """Return the node that gets the restored data: one on the repository's host, else the primary.
+
+    A node on that host saves a transfer.
+    """
     spec = service.cluster.project.spec
     here = [node.name for node in spec.nodes if spec.hosts and node.host == spec.host_of(service.name)]
     return here[0] if here and primary not in here else primary
@@ -104,7 +107,7 @@ class ClusterRestore:
         self._old: tuple[str, str] | None = None
 
     def run(self, progress: Progress, consent: up.Consent) -> status.Assessment:
-        """Recover a copy while the cluster runs. Then replace the current data with it, and start the cluster.
+        """Recover a backup while the cluster runs, replace the current data with it, and start the cluster.
 
         Raises:
             HaopError: the recovery failed, and nothing was changed; or `haop up` has to complete the start.
@@ -123,7 +126,7 @@ class ClusterRestore:
                 primary = observe_after_stall(cluster.engine.observe).primary
                 if (
                     not primary
-                    or restore_node(recovery.service, primary.name) != node
+                    or node_to_restore(recovery.service, primary.name) != node
                     or primary.server.timeline > highest
                 ):
                     hint = "repeat the command once there is a primary: haop status"
@@ -137,7 +140,7 @@ class ClusterRestore:
                     replacement.begin(cluster.project, "restore", are_older=True)
                     self._old = restorable(cluster).activate_restored_data(node, primary.name)
                     self._placed = True
-                # The history file has the time at which the copy was ready, but the old data were in use until now.
+                # The history file has the time at which the recovery ended, but the old data were in use until now.
                 # The disk may be full.
                 with tolerated("the backups have no record of the time that this restore undoes"):
                     since = recovery.choice.commit or recovery.choice.backup.ended
@@ -173,7 +176,7 @@ class ClusterRestore:
         return f"the old data are kept; to delete them: {where}{inside}rm -rf {shlex.quote(folder)}"
 
     def _old_data_from_log(self) -> tuple[str, str] | None:
-        """The node and the folder of the old data, as the node logged it at startup."""
+        """Return the node and the folder of the old data, as the node logged it at startup."""
         lines = self._cluster.runtime.logs([self._plan.node], newest_first=True)
         since = takewhile(lambda line: self._replacing_since is not None and line.at >= self._replacing_since, lines)
         folders = (line.message.partition("those of before are in ")[2] for line in since if line.is_decision)
@@ -194,7 +197,7 @@ class _Outage(outage.Outage):
 
 
 def restorable(cluster: Cluster) -> Restorable:
-    """The cluster's engine, if it can start from restored data."""
+    """Return the cluster's engine, if it can start from restored data."""
     if not isinstance(cluster.engine, Restorable):
         raise Refused(
             "this engine cannot begin with restored data", hint=Hint("restore a table: haop restore --table", "restore")
@@ -203,7 +206,7 @@ def restorable(cluster: Cluster) -> Restorable:
 
 
 def plan_seed(cluster: Cluster) -> str:
-    """The sentence that `haop rebuild --from-backup` adds to the plan.
+    """Return the sentence for the plan of `haop rebuild --from-backup` that names the backup to use.
 
     Raises:
         Refused: no backup can be restored.
@@ -218,7 +221,7 @@ def seed_standby(cluster: Cluster, node: str, progress: Progress) -> list[str]:
     """Stage a recovered backup for a standby, and return warnings. On failure the node clones the primary."""
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
-    # The copy ends with the last commit, and the primary must still have the WAL after that.
+    # The recovery ends with the last commit, and the primary must still have the WAL after that.
     with connected(primary.endpoint, cluster.accounts.admin) as link:
         replication.write_token(link, "rebuild")
     try:

@@ -46,12 +46,14 @@ class BackupService:
 
     @classmethod
     def of(cls, cluster: Cluster, *, running: bool = True) -> Self:
-        """The first of `all_of`."""
+        """Return the cluster's first backup service that runs; without `running`, the first whose host answers."""
         return cls.all_of(cluster, running=running)[0]
 
     @classmethod
     def all_of(cls, cluster: Cluster, *, running: bool = True) -> list[Self]:
-        """The services of `haop.toml` that run; without `running`, those whose host answers. At least one.
+        """Return the cluster's backup services that run; without `running`, those whose host answers.
+
+        There is at least one.
 
         Raises:
             Refused: backups are not configured, or no service is running.
@@ -90,22 +92,24 @@ class BackupService:
         return not spec.hosts or any(node.host == spec.host_of(self.name) for node in spec.nodes)
 
     def displaced(self, writer: str) -> Self:
-        """The same service, for the files that another cluster wrote to the repository."""
+        """Return this service, directed at the files that another cluster wrote to the repository."""
         return replace(self, subrepository=("in", f"displaced/{writer}"))
 
-    def former(self, name: str) -> Self:
-        """The same service, for a history that an upgrade has set aside."""
+    def previous_version(self, name: str) -> Self:
+        """Return this service, directed at the backups of a previous version, which an upgrade has set aside."""
         return replace(self, subrepository=("in", f"former/{name}"))
 
-    def former_lineages(self, found: Repository) -> Sequence[Lineage]:
-        """The former histories of that repository, in the order in which they ended."""
-        lineages = [Lineage(name=name, repository=self.former(name).read(nowait=True)) for name in found.former]
+    def previous_lineages(self, found: Repository) -> Sequence[Lineage]:
+        """Return the backups of the previous versions in a repository, in the order in which they were set aside."""
+        lineages = [
+            Lineage(name=name, repository=self.previous_version(name).read(nowait=True)) for name in found.former
+        ]
         return sorted(
             lineages, key=lambda lineage: lineage.repository.ended.timestamp() if lineage.repository.ended else 0
         )
 
     def run(self, *arguments: str) -> str:
-        """Run the script, and return its output.
+        """Run a command of `backup.sh`, and return its output.
 
         Raises:
             HaopError: the script failed.
@@ -117,18 +121,20 @@ class BackupService:
             return self.cluster.runtime.run_script(self.service, *self.subrepository, *arguments)
 
     def stream(self, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
-        """Run the script, and pass its output on as it arrives."""
+        """Run a command of `backup.sh`, and pass its output to `receive` as it arrives."""
         with concise_errors():
             self.cluster.runtime.stream_script(self.service, (*self.subrepository, *arguments), receive)
 
     def run_isolated(
         self, arguments: Sequence[str], listen: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """Run the script outside the running service, and yield its output."""
+        """Run a command of `backup.sh` outside the running service, and yield its output."""
         return self.cluster.runtime.run_isolated(self.service, (*self.subrepository, *arguments), listen, node=node)
 
     def read(self, *, nowait: bool = False) -> Repository:
-        """The repository's contents. Unless `nowait`, the script first waits briefly for the primary's newest WAL.
+        """Return the repository's contents.
+
+        Unless `nowait`, the script first waits briefly for the primary's newest WAL.
 
         Raises:
             Refused: the service runs with another folder than `haop.toml` names, or with an older haop's script.
@@ -145,7 +151,10 @@ class BackupService:
         return found
 
     def scan(self, arguments: Sequence[str]) -> Scan:
-        """Scan WAL. Damage is rescanned: the last segment may have been copied while it was being written."""
+        """Scan archived WAL for the point where a recovery would stop, and for damage.
+
+        Damage is rescanned: the last segment may have been copied while it was being written.
+        """
         found = Scan.parse(self.run(*arguments).splitlines())
         while found.damaged:
             before, found = found, Scan.parse(self.run(*arguments).splitlines())
@@ -156,7 +165,10 @@ class BackupService:
 
 @contextmanager
 def started(cluster: Cluster, name: str) -> Iterator[None]:
-    """Run one of the two services during the block, even if the cluster is down; then restore its state."""
+    """Run the named backup or offsite service during the block, even if the cluster is down.
+
+    A service that was stopped is stopped again afterwards.
+    """
     if (before := cluster.runtime.state(name)).state is State.RUNNING:
         yield
         return
@@ -166,7 +178,7 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     if not _is_created(cluster, name):
         with locks.held(cluster.project, "backup"):
             if not cluster.project.is_applied:
-                migration.run(cluster.project)  # removes the links to the home on a lost machine
+                migration.run(cluster.project)  # removes the links to the state directory on a lost machine
                 prepare_machine(cluster, NO_PROGRESS)
             apply(cluster, NO_PROGRESS, {name: service})
     cluster.runtime.start(service)
@@ -178,7 +190,7 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
 
 
 def _is_created(cluster: Cluster, name: str) -> bool:
-    """Whether the service can start with the applied configuration as it is."""
+    """Return whether the service can start with the applied configuration as it is."""
     if not cluster.project.is_applied:
         return False
     return not cluster.deployment.in_containers or bool(cluster.runtime.containers(name).inspect(name))
@@ -192,7 +204,10 @@ def _require_mounted(cluster: Cluster, name: str) -> None:
 
 
 def _refuse_move(cluster: Cluster, name: str) -> None:
-    """Creating a service on its new host removes it from the former one, and nothing would archive afterwards."""
+    """Refuse to start a service that `haop.toml` has moved to another host.
+
+    Creating a service on its new host removes it from the former one, and nothing would archive afterwards.
+    """
     if not cluster.project.spec.hosts:
         return
     from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
@@ -229,7 +244,7 @@ class OffsiteStore:
 
     @classmethod
     def of(cls, cluster: Cluster) -> Self:
-        """The store of a cluster.
+        """Return the offsite store of a cluster.
 
         Raises:
             Refused: no store is configured.
@@ -239,7 +254,7 @@ class OffsiteStore:
         return cls(cluster, cluster.services()[Offsite.name])
 
     def lineages(self) -> Sequence[Lineage]:
-        """The store's contents, including files deleted from a versioned bucket.
+        """Return the lineages of backups in the offsite store, including files deleted from a versioned bucket.
 
         Raises:
             HaopError: the store cannot be read.
@@ -247,11 +262,14 @@ class OffsiteStore:
         return repository.parse_lineages(self._run("list").splitlines())
 
     def fetch(self, lineage: Lineage, segment: str, backups: Sequence[str] = ()) -> None:
-        """Fetch backups, and the WAL from `segment` on. The repository's files of another lineage are deleted."""
+        """Download backups, and the WAL from `segment` on, into the repository.
+
+        The repository's files of another lineage are deleted.
+        """
         self._run("fetch", lineage.name, segment, *backups)
 
     def fetch_rest(self, lineage: Lineage, segment: str) -> None:
-        """Copy the other backups, and the WAL before that segment."""
+        """Download a lineage's remaining backups, and its WAL before `segment`, into the repository."""
         self._run("fetch_rest", lineage.name, segment)
 
     def discard(self) -> None:

@@ -30,12 +30,12 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 
-_ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in the copy
+_ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in staging
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The operator's choices for the new project; by default it has the source's programs."""
+    """The operator's choices for a staging cluster; by default it has the source's binaries or image."""
 
     init: InitOptions  # its name and first port; its major version and programs
     image: str | None = None
@@ -44,7 +44,9 @@ class Options:
 def create(
     source: Cluster, folder: Path, options: Options, request: Request, progress: Progress, *, offsite: bool
 ) -> tuple[Cluster, Recovery]:
-    """Write the project, and give its first node the restored data; `haop up` then starts the cluster.
+    """Create the project of a staging cluster, and restore the source's backups onto its first node.
+
+    `haop up` then starts the cluster.
 
     Args:
         source: the cluster whose backups are read.
@@ -55,7 +57,7 @@ def create(
         offsite: read the store, even if the repository is on this machine.
 
     Raises:
-        HaopError: the copy failed or was refused; the new project is removed.
+        HaopError: the restore failed or was refused; the new project is removed.
     """
     archive = BackupService.of(source, running=False).archive
     if offsite or not repository_folder.has_backups(Path(archive.repository)):
@@ -81,7 +83,10 @@ def create(
 
 
 def foreign_servers(cluster: Cluster) -> list[str]:
-    """The foreign servers with a user mapping, each with its database: they keep production's addresses and logins."""
+    """Return the foreign servers that have a user mapping, each with its database.
+
+    They keep production's addresses and logins.
+    """
     if not (primary := cluster.engine.observe().primary):
         return []
     found = list[str]()
@@ -116,7 +121,7 @@ def _new_project(source: Cluster, folder: Path, options: Options) -> Iterator[Cl
 
 
 def _with_programs(old: ClusterSpec, options: Options) -> Options:
-    """The options, completed with the source's programs if the copy has its major version."""
+    """Return the options, completed with the source's binaries or image if the major version is the same."""
     postgres, bindir, image = options.init.postgres or old.postgres, options.init.bindir, options.image
     if postgres not in POSTGRES_VERSIONS:
         raise Refused(f"this haop does not know PostgreSQL {postgres}", hint="see the versions: haop backup list")
@@ -135,7 +140,7 @@ def _with_programs(old: ClusterSpec, options: Options) -> Options:
 
 
 def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
-    """The files of `haop init`, with the source's databases, roles and settings."""
+    """Return the files of `haop init`, with the source's databases, roles and settings."""
     old = source.project.spec
     options, runtime = _with_programs(old, options), "compose" if old.deployment.in_containers else "local"
     spec = init.specification(folder, replace(options.init, database=old.database), runtime)
@@ -154,7 +159,9 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
 
 
 def _without_jobs(preloaded: str) -> dict[str, str]:
-    """The settings that keep these libraries from running jobs. A retention job would drop the restored rows.
+    """Return the settings that keep the preloaded libraries from running jobs.
+
+    A retention job would drop the restored rows.
 
     >>> _without_jobs("timescaledb, pg_partman_bgw")
     {'timescaledb.max_background_workers': '0', 'shared_preload_libraries': 'timescaledb'}
@@ -172,7 +179,7 @@ def _without_jobs(preloaded: str) -> dict[str, str]:
 
 
 def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsite) -> Cluster:
-    """The copy as if its `haop.toml` had these tables, and its `.env` the keys of the store."""
+    """Return the staging cluster as if its `haop.toml` had these sidecars, and its `.env` the store's keys."""
     spec = replace(cluster.project.spec, sidecars={each.name: each for each in sidecars})
     keys = {key: value for key, value in source.secrets.values.items() if key in Offsite.keys}
     secrets = replace(cluster.secrets, values={**cluster.secrets.values, **keys})

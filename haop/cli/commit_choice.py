@@ -21,7 +21,9 @@ _EARLIER = "earlier"
 
 
 def choose(cluster: Cluster, selection: TableSelection) -> tuple[Target, TableSelection]:
-    """The target before the chosen commit, and the selection with the name that the table had then.
+    """Ask the operator which change of the tables was the mistake, and return the target just before it.
+
+    Also returns the selection with the name that the table had then.
 
     Raises:
         Refused: the archive has no change of these tables, or the operator chooses none.
@@ -69,7 +71,10 @@ def _show(title: str, changes: Sequence[Change]) -> None:
 
 
 def _ask(changes: Sequence[Change], *, has_earlier: bool) -> Change | None:
-    """None: the operator wants to see earlier changes. There is no default, because haop cannot know the mistake."""
+    """Ask the operator to choose a change; return None if the operator wants to see earlier changes.
+
+    There is no default, because haop cannot know the mistake.
+    """
     answers = {str(number): change for number, change in enumerate(changes, 1)}
     answers |= {str(change.commit).lower(): change for change in changes}
     possible = f"1 to {len(changes)}" if len(changes) > 1 else "1"

@@ -327,7 +327,7 @@ def test_the_arguments_do_not_grow_with_truncations():
     entries = (f"+ relation 5 20000 1259 (0,1) 700 {b'queue'.hex()} r 2200 {file} 0 0" for file in range(30000, 30100))
     lists = names.parse(line for entry in entries for line in ("list 1 0/10 changes", entry))
 
-    settings = start.settings(Query(since=time_between_commits(), tables=[("public", "queue")]), lists)
+    settings = start.awk_settings(Query(since=time_between_commits(), tables=[("public", "queue")]), lists)
 
     assert {each for each in settings if "watch" in each} == {"watch new", "watch 5/20000", "watch 5/30000"}
 

@@ -18,7 +18,7 @@ from tests.tiers.versions import OLDEST
 
 def current_targets(cluster: Cluster, name: str) -> tuple[Target, ...]:
     """The current state as three recovery targets: restore point, LSN and time."""
-    backup.restore_point(cluster, name)
+    backup.create_restore_point(cluster, name)
     lsn = Lsn.parse(current_lsn(cluster))
     now = datetime.now(UTC)
     wait_until(lambda: datetime.now(UTC) > now, deadline=1, pause=0.001, waiting_for="the next microsecond")

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.backup.feature import _without_last_turn
+from haop.backup.feature import _without_stale_times
 from haop.errors import ConnectionFailed
 from haop.follow import announcement, findings
 from haop.follow.config import Link
@@ -128,7 +128,7 @@ def test_promotion_counts_only_for_a_time(machine):
 
 def test_offsite_copy_after_a_promotion_keeps_its_time():
     health = make_dataclass("Health", ["newest", "offsite_synced_at"])
-    assert [_without_last_turn(health(None, at), 2).offsite_synced_at for at in (1, 3)] == [None, 3]
+    assert [_without_stale_times(health(None, at), 2).offsite_synced_at for at in (1, 3)] == [None, 3]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from haop.backup.changes import timescale
 from haop.backup.changes.model import FEW_ROWS, MANY_ROWS, Change, Kind, Query, TableName
-from haop.backup.changes.names import SHARED, Catalogue, Entry
+from haop.backup.changes.names import SHARED, Entry, SystemCatalog
 from haop.backup.changes.own import is_own
 from haop.backup.changes.reading import Reading
 from haop.backup.changes.tables import UNKNOWN, ChangedTables
@@ -34,40 +34,43 @@ class _Subject(NamedTuple):
 
 
 class Classifier:
+    """Turns the transactions that were read from the WAL into named changes."""
+
     def __init__(self, reading: Reading, query: Query, locate: Locate) -> None:
         self._reading, self._query, self._locate = reading, query, locate
-        self._catalogues = reading.catalogues
-        self._turns = sorted({position for each in self._catalogues.values() for position in each.finish()})
+        self._catalogs = reading.catalogs
+        self._turns = sorted({position for each in self._catalogs.values() for position in each.finish()})
         self._tables = cache(self._find_tables)
         self._is_asked = cache(self._has_asked_name)
 
     def changes(self) -> Iterator[Change]:
+        """Yield the changes of definitions and rows that the query asks for, in commit order."""
         return heapq.merge(self._definitions(), self._rows(), key=lambda change: change.commit.lsn.position)
 
     def _find_tables(self, database: int) -> ChangedTables:
         own = (each for each in self._reading.transactions if each.database == database)
-        return ChangedTables(self._catalogues[database], own)
+        return ChangedTables(self._catalogs[database], own)
 
     def _definitions(self) -> Iterator[Change]:
         for effects in self._reading.transactions:
             database, position = effects.database, effects.position
-            if not (place := self._locate(Lsn(position), effects.time)):
+            if not (location := self._locate(Lsn(position), effects.time)):
                 continue
             if (dropped := effects.dropped_database) and (subject := self._dropped_database(dropped, position)):
-                yield _change(place, effects.time, Kind.DROPPED_DATABASE, subject)
-            changed = dict(self._tables(database).of(effects))
+                yield _change(location, effects.time, Kind.DROPPED_DATABASE, subject)
+            changed = dict(self._tables(database).by_kind(effects))
             for kind, oid in dict.fromkeys(self._topmost(database, changed, position)):
                 if subject := self._subject(database, oid, position):
-                    yield _change(place, effects.time, kind, subject)
+                    yield _change(location, effects.time, kind, subject)
 
     def _topmost(
         self, database: int, changed: Mapping[Kind, Collection[int]], position: int
     ) -> Iterator[tuple[Kind, int]]:
-        """The changes of one commit that no change of a table above explains."""
+        """Yield the changes of one commit that no change of a parent table explains."""
         for kind, oids in changed.items():
             for oid in sorted(oids):
                 selected = self._selected_ancestry(database, oid, position)
-                name, above = _table_name(self._catalogues[database].named, oid, position), selected[1:]
+                name, above = _table_name(self._catalogs[database].named, oid, position), selected[1:]
                 if not selected or any(each in oids for each in above) or (name and timescale.is_compressed(name)):
                     continue
                 if not (kind is Kind.DROPPED and above and name and timescale.is_chunk(name)):
@@ -76,8 +79,11 @@ class Classifier:
                     yield Kind.DROPPED_CHUNKS, above[0]
 
     def _dropped_database(self, database: int, position: int) -> _Subject | None:
-        """A query for a table also gets the drop of its database."""
-        entries = self._catalogues[database].entries
+        """Return a dropped database as the subject of a change; None if the query excludes it.
+
+        A query for a table also gets the drop of its database.
+        """
+        entries = self._catalogs[database].entries
         if self._query.tables and entries and not any(self._is_asked(database, oid) for _, oid in entries):
             return None
         return self._subject(database, UNKNOWN, position)
@@ -111,16 +117,16 @@ class Classifier:
                 may_cascade = subject.oid and not (subject.table and timescale.is_compressed(subject.table))
                 if (subject, kind) in large or (is_whole and may_cascade):
                     moment = datetime.fromisoformat(time.decode())
-                    if place := self._locate(lsn, moment):
-                        yield _change(place, moment, _KINDS[kind], subject, total)
+                    if location := self._locate(lsn, moment):
+                        yield _change(location, moment, _KINDS[kind], subject, total)
 
     def _owner(self, database: int, file: int, position: int) -> tuple[int, _Subject | None, int]:
-        """The table of a file, the table that its rows are counted for, and how many are many for that file."""
+        """Return the table of a file, the table that its rows are counted for, and how many are many for that file."""
         self._tables(database)  # its drops identify tables
-        catalogue = self._catalogues[database]
-        row = catalogue.relation_of(file)
+        catalog = self._catalogs[database]
+        row = catalog.relation_of(file)
         oid = row.oid or UNKNOWN
-        is_table = catalogue.is_table(oid) if oid else row.is_table
+        is_table = catalog.is_table(oid) if oid else row.is_table
         if (
             database == SHARED
             or is_table is False
@@ -128,39 +134,42 @@ class Classifier:
         ):
             return oid, None, MANY_ROWS
         # The size of a parent or a hypertable says nothing about its children, so half of one child counts as many.
-        least = MANY_ROWS if catalogue.is_partitioned(selected[-1]) else self._least_rows(database, oid, position)
+        least = MANY_ROWS if catalog.is_partitioned(selected[-1]) else self._least_rows(database, oid, position)
         return oid, self._subject(database, selected[-1], position, file), least
 
     def _selected_ancestry(self, database: int, oid: int, position: int) -> Sequence[int]:
-        """A table and the tables above it, up to the topmost that the query asks for."""
-        catalogue = self._catalogues[database]
-        ancestry = catalogue.ancestry(oid, position) or [UNKNOWN]
-        if self._query.tables and (Catalogue.CLASS, oid) in catalogue.entries:
+        """Return a table and the tables above it, up to the topmost that the query asks for."""
+        catalog = self._catalogs[database]
+        ancestry = catalog.ancestry(oid, position) or [UNKNOWN]
+        if self._query.tables and (SystemCatalog.CLASS, oid) in catalog.entries:
             while ancestry and not self._is_asked(database, ancestry[-1]):
                 ancestry.pop()
         return ancestry
 
     def _has_asked_name(self, database: int, oid: int) -> bool:
-        """Whether a list had the table under that name, or it had the name when it was last locked."""
-        catalogue = self._catalogues[database]
-        listed = catalogue.entries.get((Catalogue.CLASS, oid), ())
-        positions = {catalogue.last_use.get(oid, 0), *(position for position, _ in listed)}
+        """Return whether a table had a name that the query asks for, in a list or when it was last locked."""
+        catalog = self._catalogs[database]
+        listed = catalog.entries.get((SystemCatalog.CLASS, oid), ())
+        positions = {catalog.last_use.get(oid, 0), *(position for position, _ in listed)}
         for schema in {entry.schema for _, entry in listed}:
-            renames = (position for position, _ in catalogue.entries.get((Catalogue.NAMESPACE, schema), ()))
+            renames = (position for position, _ in catalog.entries.get((SystemCatalog.NAMESPACE, schema), ()))
             positions |= {position for position in renames if self._tables(database).outlives(oid, position)}
-        return any(_table_name(catalogue.named, oid, position) in self._query.tables for position in positions)
+        return any(_table_name(catalog.named, oid, position) in self._query.tables for position in positions)
 
     def _subject(self, database: int, oid: int, position: int, file: int | None = None) -> _Subject | None:
-        """None for haop's own work, for TimescaleDB's catalogue, and for another database than that of the query."""
-        catalogue, shared = self._catalogues[database], self._catalogues[SHARED]
-        names = {entry.name for _, entry in shared.entries.get((Catalogue.DATABASE, database), ())}
+        """Return the names and OIDs of a changed table or database at a position.
+
+        Returns None for haop's own work, for TimescaleDB's catalog, and for another database than that of the query.
+        """
+        catalog, shared = self._catalogs[database], self._catalogs[SHARED]
+        names = {entry.name for _, entry in shared.entries.get((SystemCatalog.DATABASE, database), ())}
         if self._query.database and names and self._query.database not in names:
             return None
-        home = shared.named(Catalogue.DATABASE, database, position)
-        database_name = home.name if home else None
-        table = _table_name(catalogue.named, oid, position)
-        earlier = None if table else _table_name(catalogue.last_listed, oid, position)
-        if is_own(database_name, table[0] if table else None) or (table and timescale.is_catalogue(table)):
+        database_entry = shared.named(SystemCatalog.DATABASE, database, position)
+        database_name = database_entry.name if database_entry else None
+        table = _table_name(catalog.named, oid, position)
+        earlier = None if table else _table_name(catalog.last_listed, oid, position)
+        if is_own(database_name, table[0] if table else None) or (table and timescale.is_catalog(table)):
             return None
         least = self._least_rows(database, oid, position)
         return _Subject(database, database_name, oid or None, None if oid else file, table, earlier, least)
@@ -168,23 +177,23 @@ class Classifier:
     def _least_rows(self, database: int, oid: int, position: int) -> int:
         if self._query.tables and self._is_asked(database, oid):
             return 1
-        listed = self._catalogues[database].last_listed(Catalogue.CLASS, oid, position)
+        listed = self._catalogs[database].last_listed(SystemCatalog.CLASS, oid, position)
         return max(FEW_ROWS, listed.size // 2) if listed and listed.size else MANY_ROWS
 
 
 def _table_name(look_up: Callable[[int, int, int], Entry | None], oid: int, position: int) -> TableName | None:
-    table = look_up(Catalogue.CLASS, oid, position)
-    schema = table and look_up(Catalogue.NAMESPACE, table.schema, position)
+    table = look_up(SystemCatalog.CLASS, oid, position)
+    schema = table and look_up(SystemCatalog.NAMESPACE, table.schema, position)
     return (schema.name, table.name) if table and schema else None
 
 
 def _change(
-    place: tuple[Commit, int, bool], time: datetime, kind: Kind, subject: _Subject, rows: int | None = None
+    location: tuple[Commit, int, bool], time: datetime, kind: Kind, subject: _Subject, rows: int | None = None
 ) -> Change:
     return Change(
-        commit=place[0],
-        timeline=place[1],
-        undone=place[2],
+        commit=location[0],
+        timeline=location[1],
+        undone=location[2],
         time=time,
         kind=kind,
         database=subject.database,

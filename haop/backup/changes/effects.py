@@ -1,4 +1,4 @@
-"""Interprets the records that one committed transaction has written in the catalogues of a database. Pure.
+"""Interprets the records that one committed transaction has written in the system catalogs of a database. Pure.
 
 CREATE TABLE       creates a file, and inserts into pg_type and pg_class; a temporary table has no file in the WAL
 DROP TABLE         deletes from pg_type, from pg_attribute, and then from pg_class
@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from haop.backup.changes.names import FIRST_USER_OID, Catalogue
-from haop.backup.changes.system_catalogs import DatabaseCatalogue, Row
+from haop.backup.changes.names import FIRST_USER_OID, SystemCatalog
+from haop.backup.changes.system_catalogs import DatabaseCatalogs, Row
 
 
 class Record(NamedTuple):
@@ -28,7 +28,7 @@ class Record(NamedTuple):
     database: int
     action: str
     number: int  # an OID for "lock" and "drop-database", else a filenode
-    catalogue: int = 0
+    catalog: int = 0
     old: str = "-"
     new: str = "-"
 
@@ -54,10 +54,10 @@ class Effects:
 
 
 class Interpreter:
-    """Fills `effects`, and updates the catalogue."""
+    """Derives the effects of one transaction from its WAL records, and updates the tracked system catalogs."""
 
-    def __init__(self, catalogue: DatabaseCatalogue, effects: Effects) -> None:
-        self._catalogue, self._effects = catalogue, effects
+    def __init__(self, catalog: DatabaseCatalogs, effects: Effects) -> None:
+        self._catalog, self._effects = catalog, effects
         self._previous = Record(0, 0, 0, "", 0)
         self._new_file: int | None = None
         self._has_new_type = False
@@ -74,42 +74,45 @@ class Interpreter:
         self._deleted_types = 0
 
     def run(self, records: Sequence[Record]) -> bool:
-        """Returns whether the transaction may have changed a table."""
+        """Fill `effects` from a transaction's records, and return whether it may have changed a table."""
         effects = self._effects
         for index, record in enumerate(records):
-            if record.catalogue != Catalogue.ATTRIBUTE:
-                self._end_columns(at_inheritance=record.catalogue == Catalogue.INHERITS)
-            if not record.catalogue:
+            if record.catalog != SystemCatalog.ATTRIBUTE:
+                self._end_columns(at_inheritance=record.catalog == SystemCatalog.INHERITS)
+            if not record.catalog:
                 self._storage(record)
-            elif record.catalogue == Catalogue.CLASS:
+            elif record.catalog == SystemCatalog.CLASS:
                 self._relation(record, index)
-            elif record.catalogue in {Catalogue.TYPE, Catalogue.REWRITE}:
+            elif record.catalog in {SystemCatalog.TYPE, SystemCatalog.REWRITE}:
                 self._type_or_rule(record)
-            elif record.catalogue in {Catalogue.ATTRIBUTE, Catalogue.NAMESPACE, Catalogue.DATABASE}:
+            elif record.catalog in {SystemCatalog.ATTRIBUTE, SystemCatalog.NAMESPACE, SystemCatalog.DATABASE}:
                 self._other_row(record)
             self._previous = record
         self._end_columns(at_inheritance=False)
         if self._moves_partition:
             for row in self._updated:
-                self._catalogue.doubt(Catalogue.INHERITS, effects.position, row, effects.locked)
-        catalogues = {record.catalogue for record in records}
-        if Catalogue.DATABASE not in catalogues:  # ALTER DATABASE SET TABLESPACE also removes a folder
+                self._catalog.mark_uncertain(SystemCatalog.INHERITS, effects.position, row, effects.locked)
+        catalogs = {record.catalog for record in records}
+        if SystemCatalog.DATABASE not in catalogs:  # ALTER DATABASE SET TABLESPACE also removes a folder
             effects.dropped_database = None
         if effects.removed_files and effects.locked and effects.locked[0] < FIRST_USER_OID:
-            self._rewrite_catalogue(records)
+            self._rewrite_catalog(records)
             return False
-        effects.is_unexplained = bool(effects.removed_files and effects.locked) and Catalogue.CLASS not in catalogues
+        effects.is_unexplained = bool(effects.removed_files and effects.locked) and SystemCatalog.CLASS not in catalogs
         effects.dropped_tables += self._deleted_types // 2  # a table has a row type and an array type
-        return self._keep_existing()
+        return self._discard_new_relations()
 
-    def _rewrite_catalogue(self, records: Sequence[Record]) -> None:
+    def _rewrite_catalog(self, records: Sequence[Record]) -> None:
         effects = self._effects
-        self._catalogue.rewrite(effects.locked[0], effects.position, effects.removed_files)
+        self._catalog.rewrite(effects.locked[0], effects.position, effects.removed_files)
         for file in (*effects.removed_files, *(each.number for each in records if each.action == "create")):
-            self._catalogue.files[file] = Row(effects.locked[0])
+            self._catalog.files[file] = Row(effects.locked[0])
 
-    def _keep_existing(self) -> bool:
-        """An application may create millions of temporary tables, so nothing of them is kept."""
+    def _discard_new_relations(self) -> bool:
+        """Discard the effects on new and temporary relations, and return whether any effect remains.
+
+        An application may create millions of temporary tables, so nothing of them is kept.
+        """
         effects = self._effects
 
         def existed(row: Row | None) -> bool:
@@ -132,30 +135,30 @@ class Interpreter:
         if record.action == "lock":
             effects.locked.append(number)
             self._unmatched_locks.add(number)
-            if self._catalogue.is_table(number):
-                self._catalogue.last_use[number] = effects.position
+            if self._catalog.is_table(number):
+                self._catalog.last_use[number] = effects.position
         elif record.action == "create":
             self._new_file, self._has_new_type = number, False
         elif record.action == "fill":
             self._new_file = None
             if row := effects.emptied.pop(number, None):
                 row.is_table = False
-        elif record.action == "truncate" and self._catalogue.files.get(number) in effects.rewritten:
-            effects.emptied[number] = self._catalogue.files[number]
+        elif record.action == "truncate" and self._catalog.files.get(number) in effects.rewritten:
+            effects.emptied[number] = self._catalog.files[number]
         elif record.action == "drop-database":
             effects.dropped_database = number
 
-    def _follow(self, record: Record) -> Row:
+    def _track_row(self, record: Record) -> Row:
         if record.action == "insert":
             row = Row(created=self._effects.position)
         else:
-            row = self._catalogue.delete(record.number, record.old, record.xid)
+            row = self._catalog.delete(record.number, record.old, record.xid)
         if record.action != "delete":
-            self._catalogue.insert(record.number, record.new, record.xid, row)
+            self._catalog.insert(record.number, record.new, record.xid, row)
         return row
 
     def _relation(self, record: Record, index: int) -> None:
-        row = self._follow(record)
+        row = self._track_row(record)
         if record.action == "insert":
             self._create(row)
         elif record.action == "delete":
@@ -170,7 +173,7 @@ class Interpreter:
         row.is_table = self._has_new_type
         if self._new_file:
             self._identify(row, self._new_file)
-            self._catalogue.files[self._new_file] = row
+            self._catalog.files[self._new_file] = row
         if row.is_table:
             self._last_table = row
             self._effects.created_tables += 1
@@ -182,20 +185,20 @@ class Interpreter:
     def _identify(self, row: Row, oid: int | None) -> None:
         if oid and not row.oid:
             row.oid = oid
-            self._catalogue.relations.setdefault(oid, row)
+            self._catalog.relations.setdefault(oid, row)
             self._unmatched_locks.discard(oid)
 
     def _update(self, row: Row, index: int, action: str) -> None:
-        may_swap = self._previous.catalogue == Catalogue.CLASS and self._previous.action == action == "update"
+        may_swap = self._previous.catalog == SystemCatalog.CLASS and self._previous.action == action == "update"
         self._updated[row] = self._last_update if may_swap else None
         self._last_update = row
         if self._new_file and self._previous.action == "create":
             self._identify(row, self._only_lock())
-            self._effects.emptied[self._new_file] = self._catalogue.files[self._new_file] = row
+            self._effects.emptied[self._new_file] = self._catalog.files[self._new_file] = row
             if row.is_table is None:
                 row.is_table = index != self._toast_at
             self._toast_at = index + 3  # after a lock and a file
-        elif (self._previous.catalogue, self._previous.action) == (Catalogue.ATTRIBUTE, "insert"):
+        elif (self._previous.catalog, self._previous.action) == (SystemCatalog.ATTRIBUTE, "insert"):
             if not row.has_no_file:
                 self._identify(row, self._only_lock())
             self._effects.widened.append(row)
@@ -211,42 +214,42 @@ class Interpreter:
             effects.created_tables -= 1
             if row.oid and (other := self._updated.get(row)):
                 self._identify(other, self._created[row])
-                self._catalogue.files[row.oid] = other
+                self._catalog.files[row.oid] = other
                 effects.rewritten.append(other)
             row.is_table = False
 
     def _type_or_rule(self, record: Record) -> None:
         effects = self._effects
-        match record.catalogue, record.action:
-            case Catalogue.TYPE, "insert":
+        match record.catalog, record.action:
+            case SystemCatalog.TYPE, "insert":
                 self._has_new_type = True
-            case Catalogue.TYPE, "delete":
+            case SystemCatalog.TYPE, "delete":
                 self._deleted_types += 1
-            case Catalogue.TYPE, _ if self._maybe_renamed:
-                self._catalogue.doubt(Catalogue.CLASS, effects.position, self._maybe_renamed, effects.locked)
+            case SystemCatalog.TYPE, _ if self._maybe_renamed:
+                self._catalog.mark_uncertain(SystemCatalog.CLASS, effects.position, self._maybe_renamed, effects.locked)
                 self._updated[self._maybe_renamed] = None
                 self._maybe_renamed = None
-            case Catalogue.REWRITE, "insert" if self._last_table:  # a view, or a materialized one
+            case SystemCatalog.REWRITE, "insert" if self._last_table:  # a view, or a materialized one
                 self._last_table.is_table = False
-            case Catalogue.REWRITE, "delete":
+            case SystemCatalog.REWRITE, "delete":
                 effects.dropped_tables -= 1
 
     def _other_row(self, record: Record) -> None:
-        row = self._follow(record)
-        if record.catalogue != Catalogue.ATTRIBUTE:
+        row = self._track_row(record)
+        if record.catalog != SystemCatalog.ATTRIBUTE:
             if record.action == "update":
-                self._catalogue.doubt(record.catalogue, self._effects.position, row, None)
+                self._catalog.mark_uncertain(record.catalog, self._effects.position, row, None)
         elif record.action == "delete":
             self._deleted_columns.append(row)
         elif record.action != "insert":
             self._updated_columns.append(row)
 
     def _end_columns(self, *, at_inheritance: bool) -> None:
-        """Ends a series of records of pg_attribute."""
+        """End a series of records of pg_attribute: count it as changed columns, or as a moved partition."""
         if self._updated_columns and (at_inheritance or self._follows_inheritance):
             self._moves_partition = True
             if (column := self._updated_columns[0]).oid:  # INHERIT and NO INHERIT do not update the child in pg_class
-                self._catalogue.doubt(Catalogue.INHERITS, self._effects.position, column, None)
+                self._catalog.mark_uncertain(SystemCatalog.INHERITS, self._effects.position, column, None)
         elif self._updated_columns:
             rewritten = self._effects.rewritten[-1] if self._effects.rewritten else None
             self._effects.columns += [(column, rewritten) for column in self._updated_columns]

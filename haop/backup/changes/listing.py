@@ -12,7 +12,7 @@ from haop.backup import choice, commands
 from haop.backup.changes import names, start
 from haop.backup.changes.classify import Classifier
 from haop.backup.changes.model import Change, Listing, Query, Unread
-from haop.backup.changes.names import Catalogue, NameList
+from haop.backup.changes.names import NameList, SystemCatalog
 from haop.backup.changes.reading import Reading
 from haop.backup.choice import WalRun
 from haop.backup.commit import Commit, Histories
@@ -33,7 +33,9 @@ _CLOCK_MARGIN = timedelta(seconds=5)  # a segment's time is that of the archive'
 
 @contextmanager
 def find(cluster: Cluster, query: Query, progress: Progress) -> Iterator[Listing]:
-    """Read the archived WAL. Works also while the cluster is down.
+    """Read the archived WAL, and yield the listing of the changes that a query asks for.
+
+    Works also while the cluster is down.
 
     Raises:
         HaopError: backups are not configured, or their service fails.
@@ -73,12 +75,12 @@ def _contents(service: BackupService, *, has_primary: bool) -> Repository:
 def _unknown_names(query: Query, lists: Sequence[NameList]) -> Sequence[str]:
     entries = [entry for each in lists for entry in each.entries]
     databases = {
-        each.oid for each in entries if each.catalogue is Catalogue.DATABASE and query.database in {None, each.name}
+        each.oid for each in entries if each.catalog is SystemCatalog.DATABASE and query.database in {None, each.name}
     }
     if query.database and not databases:
         return [query.database]
     entries = [each for each in entries if each.database in databases]
-    schemas = {(each.database, each.oid, each.name) for each in entries if each.catalogue is Catalogue.NAMESPACE}
+    schemas = {(each.database, each.oid, each.name) for each in entries if each.catalog is SystemCatalog.NAMESPACE}
     tables = [each for each in entries if each.kind in {"r", "p"}]
     return [
         format_table_name((schema, name))
@@ -103,13 +105,13 @@ class _Search:
         last_commit, _ = self._read_history(found.history, 0, say)
         if not found.health.complete:
             since = max(filter(None, (found.health.current, last_commit, self._query.since)))
-            self._note(since, None, "the archive has not received WAL from a primary")
+            self._add_unread(since, None, "the archive has not received WAL from a primary")
         for restore in reversed(found.restores):
             history = found.history_of(restore.left)
             if restore.at > self._query.since and history not in read:
-                last_commit, end = self._read_history(history, max(_fork(history, each) for each in read), say)
+                last_commit, end = self._read_history(history, max(_fork_position(history, each) for each in read), say)
                 if end and restore.end and end < restore.end:
-                    self._note(last_commit, restore.at, f"the WAL that a restore has undone ends at {end}")
+                    self._add_unread(last_commit, restore.at, f"the WAL that a restore has undone ends at {end}")
                 read.append(history)
 
     def _read_history(
@@ -131,7 +133,7 @@ class _Search:
                 damaged = self._damage(history, reading)
                 if first == wal.start.position:
                     begin = reading.first_commit or found.segments[damaged or wal.segments[-1]].written
-                    self._note_start(last_commit, begin, missing, is_first=is_first)
+                    self._add_unread_before_run(last_commit, begin, missing, is_first=is_first)
                 last_commit, end = reading.last_commit or last_commit, reading.end
                 if query.until and last_commit and last_commit > query.until:
                     return last_commit, None
@@ -143,7 +145,7 @@ class _Search:
                 runs = [rest, *runs] if rest.segments else runs
             elif end and not runs and history == found.history:
                 missing = choice.lost_tail_reason(found, wal, end)
-        self._note_start(last_commit, None, missing, is_first=is_first)
+        self._add_unread_before_run(last_commit, None, missing, is_first=is_first)
         return last_commit, end
 
     def _read(self, history: History, wal: WalRun, first: int, fork: int, say: Callable[[str], None]) -> Reading:
@@ -153,14 +155,14 @@ class _Search:
         total = size(len(wal.segments) * found.segment_bytes)
         rows = self._files.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - the stack closes it
         reading = Reading(wal, lists, rows, self._query.until)
-        settings = [*start.settings(self._query, lists)]
+        settings = [*start.awk_settings(self._query, lists)]
         reading.run(self._service, settings, lambda lsn: say(f"{size(lsn - wal.start)} of {total}"))
         if self._has_all_commits(history, reading):
             reading.learn_lists(math.inf)  # a list may be a little ahead of the flushed WAL
         self.changes.append(Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit)).changes())
         if times := [each.time for each in reading.transactions if each.is_unexplained]:
             reason = "a database's catalogue was rewritten by VACUUM FULL before its names were recorded"
-            self._note(reading.first_commit, times[-1], reason)
+            self._add_unread(reading.first_commit, times[-1], reason)
         return reading
 
     def _has_all_commits(self, history: History, reading: Reading) -> bool:
@@ -170,7 +172,10 @@ class _Search:
         return reading.end >= health.received[1]
 
     def _damage(self, history: History, reading: Reading) -> tuple[int, int] | None:
-        """The segment at which reading has ended too early. The last one may have been copied while it was written."""
+        """Return the segment at which reading has ended too early.
+
+        The last one may have been copied while it was written.
+        """
         found, wal = self._found, reading.wal
         if (
             not reading.unreadable
@@ -196,18 +201,18 @@ class _Search:
         timeline = history.timeline_at(lsn)
         return self._histories.commit(lsn, timeline), timeline, bool(fork)
 
-    def _note_start(
+    def _add_unread_before_run(
         self, since: datetime | None, until: datetime | None, missing: str | None, *, is_first: bool
     ) -> None:
         if is_first:
             reason = "the archive has no WAL of that time"
             if self._found.former:
                 reason += ", or an upgrade has set it aside"
-            self._note(since, until, reason, is_before_archive=True)
+            self._add_unread(since, until, reason, is_before_archive=True)
         elif missing:
-            self._note(since, until, missing)
+            self._add_unread(since, until, missing)
 
-    def _note(
+    def _add_unread(
         self, since: datetime | None, until: datetime | None, reason: str, *, is_before_archive: bool = False
     ) -> None:
         since, until = max(since or self._query.since, self._query.since), min(until or self._until, self._until)
@@ -215,7 +220,7 @@ class _Search:
             self.unread.append(Unread(since, until, reason, is_before_archive))
 
 
-def _fork(history: History, other: History) -> int:
-    """The position from which on two histories differ."""
+def _fork_position(history: History, other: History) -> int:
+    """Return the position from which on two histories differ."""
     forks = sorted(fork.at for fork in (*history.forks, *other.forks))
     return next((at.position for at in forks if history.timeline_at(at) != other.timeline_at(at)), 1)

@@ -62,7 +62,10 @@ class Unread:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listing:
-    """A filter also lets those changes pass whose table or database has no recorded name at all."""
+    """The changes that a query has found, and the periods and names that remain unknown.
+
+    A filter also lets those changes pass whose table or database has no recorded name at all.
+    """
 
     changes: Iterator[Change]  # the oldest first; a busy table has millions, so they are not kept in memory
     unread: Sequence[Unread]

@@ -1,4 +1,4 @@
-"""The lists of names that `templates/backup/names.sh` keeps in the repository."""
+"""The lists of database, schema and table names that `templates/backup/names.sh` keeps in the repository."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -13,8 +13,8 @@ from haop.errors import HaopError
 from haop.model.lsn import Lsn
 
 
-class Catalogue(IntEnum):
-    """The system catalogues whose WAL is read, by their fixed OIDs."""
+class SystemCatalog(IntEnum):
+    """The system catalogs whose WAL is read, by their fixed OIDs."""
 
     TYPE = 1247
     ATTRIBUTE = 1249
@@ -29,23 +29,23 @@ class Catalogue(IntEnum):
 SHARED = 0  # the database of pg_database
 FIRST_USER_OID = 16384
 
-_CATALOGUES = {
-    "database": Catalogue.DATABASE,
-    "schema": Catalogue.NAMESPACE,
-    "relation": Catalogue.CLASS,
-    "columns": Catalogue.ATTRIBUTE,
+_CATALOGS = {
+    "database": SystemCatalog.DATABASE,
+    "schema": SystemCatalog.NAMESPACE,
+    "relation": SystemCatalog.CLASS,
+    "columns": SystemCatalog.ATTRIBUTE,
 }
 
-Key = tuple[Catalogue, int, int]  # with the database and the OID
+Key = tuple[SystemCatalog, int, int]  # with the database and the OID
 
 
 class Entry(NamedTuple):
     """A database, a schema, a relation, or the columns of a table."""
 
-    catalogue: Catalogue
+    catalog: SystemCatalog
     database: int
     oid: int
-    catalogue_file: int
+    catalog_file: int
     versions: Sequence[tuple[str, int]]  # ctid and xmin of its rows there
     name: str = ""
     kind: str = ""  # relkind; of a database "open", "unused", or "closed" to the monitoring role
@@ -57,7 +57,7 @@ class Entry(NamedTuple):
 
 @dataclass(slots=True)
 class NameList:
-    """A whole list, or its differences from the one before."""
+    """A snapshot of the names of databases, schemas and tables, or its differences from the snapshot before."""
 
     timeline: int
     position: int  # all that it shows was committed before
@@ -68,7 +68,10 @@ class NameList:
 
 
 def record(cluster: Cluster) -> None:
-    """Record the names at once, so that a table that lives only for seconds has one."""
+    """Make the backup services record the current names of all databases and tables.
+
+    A table that lives only for seconds then has a name in the listing of changes.
+    """
     if archives(cluster.project.spec.sidecars):
         with suppress(HaopError):  # the listing then shows a number
             for service in BackupService.all_of(cluster):
@@ -84,7 +87,7 @@ def parse(lines: Iterable[str]) -> list[NameList]:
                 case ["+", *words]:
                     lists[-1].entries.append(_parse_entry(words))
                 case ["-", kind, database, oid]:
-                    lists[-1].removed.append((_CATALOGUES[kind], int(database), int(oid)))
+                    lists[-1].removed.append((_CATALOGS[kind], int(database), int(oid)))
                 case ["list", timeline, lsn, kind]:
                     position = Lsn.parse(lsn).position
                     lists.append(NameList(int(timeline), position, kind == "whole", checked=position))
@@ -96,15 +99,15 @@ def parse(lines: Iterable[str]) -> list[NameList]:
 
 
 def _parse_entry(words: Sequence[str]) -> Entry:
-    catalogue, (database, oid, file), rest = _CATALOGUES[words[0]], map(int, words[1:4]), words[4:]
-    if catalogue is Catalogue.ATTRIBUTE:
-        return Entry(catalogue, database, oid, file, [*zip(rest[::2], map(int, rest[1::2]), strict=True)])
+    catalog, (database, oid, file), rest = _CATALOGS[words[0]], map(int, words[1:4]), words[4:]
+    if catalog is SystemCatalog.ATTRIBUTE:
+        return Entry(catalog, database, oid, file, [*zip(rest[::2], map(int, rest[1::2]), strict=True)])
     name, kind = bytes.fromhex(rest[2]).decode(errors="replace"), "".join(rest[3:4])
-    return Entry(catalogue, database, oid, file, [(rest[0], int(rest[1]))], name, kind, *map(int, rest[4:]))
+    return Entry(catalog, database, oid, file, [(rest[0], int(rest[1]))], name, kind, *map(int, rest[4:]))
 
 
 def merged(lists: Iterable[NameList]) -> list[Entry]:
-    """The entries that are true after the last of these lists."""
+    """Return the entries that result from applying these lists of names in order."""
     entries: dict[Key, Entry] = {}
     for each in lists:
         if each.is_whole:

@@ -8,8 +8,8 @@ from itertools import count
 from typing import IO
 
 from haop.backup.changes.effects import Effects, Interpreter, Record
-from haop.backup.changes.names import SHARED, Catalogue, Key, NameList
-from haop.backup.changes.system_catalogs import DatabaseCatalogue
+from haop.backup.changes.names import SHARED, Key, NameList, SystemCatalog
+from haop.backup.changes.system_catalogs import DatabaseCatalogs
 from haop.backup.choice import WalRun
 from haop.backup.service import BackupService
 from haop.errors import HaopError
@@ -21,12 +21,12 @@ class _PeriodRead(Exception):
 
 
 class Reading:
-    """The catalogues' history and the transactions of that WAL."""
+    """One pass over consecutive WAL, which collects its transactions and the history of the system catalogs."""
 
     def __init__(self, wal: WalRun, lists: Sequence[NameList], rows: IO[bytes], until: datetime | None) -> None:
-        """`rows` is an empty file for the lines `rows`: they grow with the WAL."""
+        """Prepare the pass; `rows` is an empty file for the script's row counts, which grow with the WAL."""
         self.wal, self.rows = wal, rows
-        self.catalogues: dict[int, DatabaseCatalogue] = defaultdict(DatabaseCatalogue)
+        self.catalogs: dict[int, DatabaseCatalogs] = defaultdict(DatabaseCatalogs)
         self.transactions: list[Effects] = []
         self.first_commit: datetime | None = None
         self.last_commit: datetime | None = None
@@ -43,7 +43,10 @@ class Reading:
         self._rest = b""
 
     def run(self, service: BackupService, settings: Sequence[str], advance: Callable[[Lsn], None]) -> None:
-        """Raises `HaopError` if the script fails."""
+        """Read the WAL through the backup service, and report each position reached to `advance`.
+
+        Raises `HaopError` if the script fails.
+        """
 
         def receive(chunk: bytes) -> None:
             before = self.end
@@ -64,9 +67,9 @@ class Reading:
     def _parse(self, line: str) -> None:
         match line.split():
             case ["record", xid, database, action, number, *row]:
-                catalogue, old, new = row or ("0", "-", "-")
+                catalog, old, new = row or ("0", "-", "-")
                 self._open[xid].append(
-                    Record(next(self._order), int(xid), int(database), action, int(number), int(catalogue), old, new)
+                    Record(next(self._order), int(xid), int(database), action, int(number), int(catalog), old, new)
                 )
             case ["commit", lsn, time, *rest]:
                 at = rest.index("/")
@@ -91,7 +94,10 @@ class Reading:
         self.learn_lists(self.end.position)
 
     def _stop_after_period(self) -> None:
-        """The first list after the period may still name its tables."""
+        """End the reading once it has passed the period and the next list of names.
+
+        That list may still name the period's tables.
+        """
         if not (self._until and self.last_commit and self.last_commit > self._until):
             return
         self._past_until = self._past_until or self.end.position
@@ -109,19 +115,22 @@ class Reading:
             by_database[record.database].append(record)
         for database, records in by_database.items():
             effects = Effects(database=database, position=lsn.position, time=time, removed_files=removed_files)
-            if Interpreter(self.catalogues[database], effects).run(records):
+            if Interpreter(self.catalogs[database], effects).run(records):
                 self.transactions.append(effects)
 
     def learn_lists(self, position: float) -> None:
-        """Use the lists up to a position, before which all commits were read."""
+        """Apply the lists of names up to a WAL position to the tracked system catalogs.
+
+        All commits before that position must have been read.
+        """
         while self._lists and self._lists[0].position <= position:
             names = self._last_list = self._lists.popleft()
             if names.is_whole:
                 self._schemas.clear()
             self._schemas.difference_update(names.removed)
             for entry in names.entries:
-                self.catalogues[entry.database].learn(entry, names.position)
-                if entry.catalogue is Catalogue.NAMESPACE:
+                self.catalogs[entry.database].learn(entry, names.position)
+                if entry.catalog is SystemCatalog.NAMESPACE:
                     self._schemas.add(entry[:3])
             for database in {SHARED, *(database for _, database, _ in self._schemas)}:
-                self.catalogues[database].listed += [names.position, max(names.position, names.checked)]
+                self.catalogs[database].listed += [names.position, max(names.position, names.checked)]

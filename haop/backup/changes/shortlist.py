@@ -10,12 +10,12 @@ _OF_EACH_SORT = 3
 
 
 def is_small(change: Change) -> bool:
-    """Whether it looks like the ordinary work of an application."""
+    """Return whether a change affects so few rows that it looks like the ordinary work of an application."""
     return change.rows is not None and change.rows < FEW_ROWS
 
 
 def shortlist(changes: Iterable[Change]) -> tuple[list[Change], int]:
-    """The largest changes and the last of each sort, the oldest first; and the number of all changes.
+    """Return the largest changes and the last of each sort, the oldest first; and the number of all changes.
 
     The application goes on after a mistake, so the last changes alone would soon be its single rows.
     """

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from haop.backup.changes import names
 from haop.backup.changes.model import FEW_ROWS, Query
-from haop.backup.changes.names import SHARED, Catalogue, NameList
+from haop.backup.changes.names import SHARED, NameList, SystemCatalog
 from haop.backup.changes.system_catalogs import precedes
 from haop.backup.choice import WalRun
 from haop.backup.repository import History
@@ -14,7 +14,10 @@ from haop.model.lsn import Lsn
 
 
 def lists_from(lists: Sequence[NameList], history: History, lowest: int, position: int) -> tuple[int, list[NameList]]:
-    """The last position from `lowest` to `position` at which all names are known, and the lists from there on."""
+    """Return the last WAL position at which all table names are known, and the lists of names from there on.
+
+    The position is between `lowest` and `position`.
+    """
     own = []
     for each in lists:
         if history.has(each.timeline, Lsn(each.position)):
@@ -32,7 +35,10 @@ def lists_from(lists: Sequence[NameList], history: History, lowest: int, positio
 
 
 def with_open_transactions(service: BackupService, wal: WalRun, position: int, size: int) -> WalRun:
-    """The WAL from where the oldest transaction began that was open at a position: a DELETE may have run for hours."""
+    """Return the WAL from the start of the oldest transaction that was open at a position.
+
+    A DELETE may have run for hours.
+    """
     last, back = position // size, 2
     while True:
         part = tuple(each for each in wal.segments if last - back <= each[1] <= last)
@@ -50,18 +56,19 @@ def with_open_transactions(service: BackupService, wal: WalRun, position: int, s
 
 
 def starting_at(wal: WalRun, start: Lsn, size: int) -> WalRun:
+    """Return the WAL from `start` on; `size` is the bytes of a segment."""
     return replace(wal, start=start, segments=tuple(each for each in wal.segments if each[1] >= start.position // size))
 
 
-def settings(query: Query, lists: Sequence[NameList]) -> Iterator[str]:
-    """The input of `changes.awk` that precedes the WAL."""
-    catalogues = {each.value for each in Catalogue}
-    yield from (f"catalogue {oid}" for oid in catalogues)
-    relations = [entry for each in lists for entry in each.entries if entry.catalogue is Catalogue.CLASS]
+def awk_settings(query: Query, lists: Sequence[NameList]) -> Iterator[str]:
+    """Yield the lines that tell `changes.awk` which system catalogs, files and row counts to report."""
+    catalogs = {each.value for each in SystemCatalog}
+    yield from (f"catalogue {oid}" for oid in catalogs)
+    relations = [entry for each in lists for entry in each.entries if entry.catalog is SystemCatalog.CLASS]
     yield from {
-        f"file {SHARED if each.oid == Catalogue.DATABASE else each.database}/{each.file} {each.oid}"
+        f"file {SHARED if each.oid == SystemCatalog.DATABASE else each.database}/{each.file} {each.oid}"
         for each in relations
-        if each.oid in catalogues
+        if each.oid in catalogs
     }
     if not query.tables:
         yield f"least {FEW_ROWS}"

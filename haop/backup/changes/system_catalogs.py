@@ -1,4 +1,4 @@
-"""Follows the rows of one database's system catalogues through the WAL, and knows the names at a position. Pure.
+"""Follows the rows of one database's system catalogs through the WAL, and knows the names at a position. Pure.
 
 An update record has the old and the new ctid of a row, so one list that shows any version of the row identifies it. A
 name is known only from a list to the next possible rename, in both directions. Positions are LSNs, as numbers.
@@ -9,12 +9,12 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from haop.backup.changes.names import FIRST_USER_OID, Catalogue, Entry
+from haop.backup.changes.names import FIRST_USER_OID, Entry, SystemCatalog
 
 
 @dataclass(slots=True, eq=False)
 class Row:
-    """A row of a catalogue, through all its versions."""
+    """A row of a system catalog, through all its versions."""
 
     oid: int | None = None  # of a column: that of its table
     created: int | None = None  # the commit that inserted it
@@ -23,7 +23,7 @@ class Row:
 
     @property
     def has_no_file(self) -> bool:
-        """Whether it is new, and is temporary or has no rows of its own."""
+        """Whether the relation is new in this WAL, and is temporary or has no storage of its own."""
         return self.created is not None and self.oid is None
 
 
@@ -35,7 +35,7 @@ class _Version:
 
 
 def precedes(xid: int, other: int) -> bool:
-    """Whether a transaction ID is older than another; they wrap around.
+    """Return whether a transaction ID is older than another; they wrap around.
 
     >>> precedes(5, 6), precedes(6, 6), precedes(2**32 - 1, 3)
     (True, False, True)
@@ -43,54 +43,63 @@ def precedes(xid: int, other: int) -> bool:
     return (xid - other) % 2**32 >= 2**31
 
 
-class DatabaseCatalogue:
+class DatabaseCatalogs:
+    """The rows of one database's system catalogs, as the WAL and the lists of names show them."""
+
     def __init__(self) -> None:
         self.files: dict[int, Row] = {}  # the relation of each filenode
         self.relations: dict[int, Row] = {}  # by OID, those that the WAL shows something of
         self.last_use: dict[int, int] = {}  # the last position at which a table was locked or listed
         self.listed: list[int] = []  # the positions at which a list was true
-        self.entries: dict[tuple[int, int], list[tuple[int, Entry]]] = {}  # by catalogue and OID
+        self.entries: dict[tuple[int, int], list[tuple[int, Entry]]] = {}  # by catalog and OID
         self._kinds: dict[int, str] = {}
         self._versions: dict[tuple[int, str], _Version] = {}
         self._rewrites: dict[int, list[int]] = defaultdict(list)
         self._removed_files: set[int] = set()
-        self._doubts: list[tuple[int, int, Row, Collection[int] | None]] = []
+        self._uncertain: list[tuple[int, int, Row, Collection[int] | None]] = []
         self._breaks: dict[tuple[int, int], list[int]] = defaultdict(list)
 
     def insert(self, file: int, ctid: str, xid: int, row: Row) -> None:
+        """Record that a transaction has written a version of a catalog row at a ctid."""
         self._versions[file, ctid] = _Version(row, xid)
 
     def delete(self, file: int, ctid: str, xid: int) -> Row:
-        """End the version at a ctid, also for an update. Returns its row."""
+        """Record that a transaction has deleted or updated the row version at a ctid, and return its row."""
         version = self._versions.get((file, ctid))
         if version is None or version.xmax is not None:
             version = self._versions[file, ctid] = _Version(Row())
         version.xmax = xid
         return version.row
 
-    def rewrite(self, catalogue: int, position: int, removed_files: Collection[int]) -> None:
-        """After VACUUM FULL of a catalogue its rows have other ctids, which only the next list shows."""
-        self._rewrites[catalogue].append(position)
+    def rewrite(self, catalog: int, position: int, removed_files: Collection[int]) -> None:
+        """Record a VACUUM FULL of a system catalog. Its rows then have other ctids, which only the next list shows."""
+        self._rewrites[catalog].append(position)
         self._removed_files.update(removed_files)
 
-    def doubt(self, catalogue: int, position: int, row: Row, locked: Collection[int] | None) -> None:
-        """A commit may have changed the name of a row; with pg_inherits, its parent. It is one of `locked`."""
-        self._doubts.append((catalogue, position, row, locked))
+    def mark_uncertain(self, catalog: int, position: int, row: Row, locked: Collection[int] | None) -> None:
+        """Record that a commit may have renamed a row's object or, with pg_inherits, changed its parent.
+
+        The object is one of `locked`.
+        """
+        self._uncertain.append((catalog, position, row, locked))
 
     def learn(self, entry: Entry, position: int) -> None:
-        """Identify the rows of a list's entry. A commit just before the list may have outdated it."""
+        """Record the name in a list's entry, and give its OID to the catalog rows at its ctids.
+
+        A commit just before the list may have outdated it.
+        """
         versions = [self._identify(entry, ctid, xmin) for ctid, xmin in entry.versions]
-        if entry.catalogue is Catalogue.ATTRIBUTE:
+        if entry.catalog is SystemCatalog.ATTRIBUTE:
             return
-        if entry.catalogue is Catalogue.CLASS:
+        if entry.catalog is SystemCatalog.CLASS:
             self._kinds[entry.oid] = entry.kind
             self.files[entry.file] = Row(entry.oid)
-        if versions[0] and versions[0].xmax is None and entry.catalogue_file not in self._removed_files:
-            self.entries.setdefault((entry.catalogue, entry.oid), []).append((position, entry))
+        if versions[0] and versions[0].xmax is None and entry.catalog_file not in self._removed_files:
+            self.entries.setdefault((entry.catalog, entry.oid), []).append((position, entry))
             self.last_use[entry.oid] = position
 
     def _identify(self, entry: Entry, ctid: str, xmin: int) -> _Version | None:
-        key = entry.catalogue_file, ctid
+        key = entry.catalog_file, ctid
         version = self._versions.get(key)
         # The WAL does not show the ctids of new columns, so one may have taken the place of a dead version.
         if version is None or (version.xmin != xmin and version.xmax and precedes(version.xmax, xmin)):
@@ -98,12 +107,12 @@ class DatabaseCatalogue:
         if version.xmin not in {None, xmin}:
             return None
         version.xmin, version.row.oid = xmin, entry.oid
-        if entry.catalogue is Catalogue.CLASS:
+        if entry.catalog is SystemCatalog.CLASS:
             self.relations.setdefault(entry.oid, version.row)
         return version
 
     def is_table(self, oid: int) -> bool | None:
-        """Whether a relation is a table of the application; None if that is unknown."""
+        """Return whether a relation is a table of the application; None if that is unknown."""
         if oid < FIRST_USER_OID:
             return False
         if oid in self._kinds:
@@ -114,61 +123,74 @@ class DatabaseCatalogue:
         return self._kinds.get(oid) == "p"
 
     def relation_of(self, file: int) -> Row:
-        """The first file of a relation has its OID as filenode."""
+        """Return the pg_class row of the relation that has a filenode; without an OID if that is unknown.
+
+        The first file of a relation has its OID as filenode.
+        """
         return self.files.get(file) or Row(None if self.is_table(file) is None else file)
 
     def is_listed_before(self, position: int) -> bool:
+        """Return whether a list of names was recorded at or before a WAL position."""
         return bool(self.listed) and self.listed[0] <= position
 
-    def is_listed_after(self, position: int, catalogue: int | None = None) -> bool:
-        """Whether a later list exists; with a catalogue, one that has its ctids as they were at that position."""
+    def is_listed_after(self, position: int, catalog: int | None = None) -> bool:
+        """Return whether a list of names was recorded after a WAL position.
+
+        With `catalog`, the list must have that system catalog's ctids as they were at the position.
+        """
         at = bisect_right(self.listed, position)
-        return at < len(self.listed) and not _any_between(self._rewrites[catalogue or 0], position, self.listed[at])
+        return at < len(self.listed) and not _any_between(self._rewrites[catalog or 0], position, self.listed[at])
 
     def finish(self) -> list[int]:
-        """Call this before asking for names. Returns the positions from which on an answer may be different."""
-        for catalogue, position, row, locked in self._doubts:
-            home = Catalogue.CLASS if catalogue == Catalogue.INHERITS else catalogue
+        """Resolve the possible renames, and return the WAL positions at which a name or a parent may change.
+
+        Call this before asking for names.
+        """
+        for catalog, position, row, locked in self._uncertain:
+            listed_in = SystemCatalog.CLASS if catalog == SystemCatalog.INHERITS else catalog
             if row.oid:
                 suspects = [row.oid]
             else:
-                possible = [oid for kind, oid in self.entries if kind == home] if locked is None else locked
-                suspects = [oid for oid in possible if not self.is_followed(home, oid, position)]
+                possible = [oid for kind, oid in self.entries if kind == listed_in] if locked is None else locked
+                suspects = [oid for oid in possible if not self.is_followed(listed_in, oid, position)]
             for oid in suspects:
-                self._breaks[catalogue, oid].append(position)
-        return sorted({*self.listed, *(position + 1 for _, position, _, _ in self._doubts)})
+                self._breaks[catalog, oid].append(position)
+        return sorted({*self.listed, *(position + 1 for _, position, _, _ in self._uncertain)})
 
-    def is_followed(self, catalogue: int, oid: int, position: int) -> bool:
-        """Whether a change of this object's row at that position would have been identified."""
+    def is_followed(self, catalog: int, oid: int, position: int) -> bool:
+        """Return whether a change of this object's row at that position would have been identified."""
         return any(
-            not _any_between(self._rewrites[catalogue], min(at, position), max(at, position))
-            for at, _ in self._around(catalogue, oid, position)
+            not _any_between(self._rewrites[catalog], min(at, position), max(at, position))
+            for at, _ in self._around(catalog, oid, position)
         )
 
-    def _around(self, catalogue: int, oid: int, position: int) -> Sequence[tuple[int, Entry]]:
-        entries = self.entries.get((catalogue, oid), [])
+    def _around(self, catalog: int, oid: int, position: int) -> Sequence[tuple[int, Entry]]:
+        entries = self.entries.get((catalog, oid), [])
         index = bisect_right(entries, position, key=lambda each: each[0])
         return entries[max(index - 1, 0) : index + 1]
 
-    def _unchanged(self, catalogue: int, oid: int, position: int, breaks: Sequence[int]) -> Entry | None:
-        for at, entry in self._around(catalogue, oid, position):
+    def _unchanged(self, catalog: int, oid: int, position: int, breaks: Sequence[int]) -> Entry | None:
+        for at, entry in self._around(catalog, oid, position):
             if not _any_between(breaks, min(at, position), max(at, position)):
                 return entry
         return None
 
-    def named(self, catalogue: int, oid: int, position: int) -> Entry | None:
-        """An entry with the name that the object had just before the commit at that position."""
-        return self._unchanged(catalogue, oid, position, self._breaks.get((catalogue, oid), ()))
+    def named(self, catalog: int, oid: int, position: int) -> Entry | None:
+        """Return an entry with the name that the object had just before the commit at that position."""
+        return self._unchanged(catalog, oid, position, self._breaks.get((catalog, oid), ()))
 
-    def last_listed(self, catalogue: int, oid: int, position: int) -> Entry | None:
-        return next((entry for at, entry in self._around(catalogue, oid, position) if at <= position), None)
+    def last_listed(self, catalog: int, oid: int, position: int) -> Entry | None:
+        """Return an object's last entry in the lists of names up to a WAL position; None if it has none."""
+        return next((entry for at, entry in self._around(catalog, oid, position) if at <= position), None)
 
     def ancestry(self, oid: int, position: int) -> list[int]:
-        """A table, and the tables above it: partitioned tables, parents, or its hypertable."""
+        """Return a table, and the tables above it: partitioned tables, parents, or its hypertable."""
         found: list[int] = []
         while oid and oid not in found:
             found.append(oid)
-            entry = self._unchanged(Catalogue.CLASS, oid, position, self._breaks.get((Catalogue.INHERITS, oid), ()))
+            entry = self._unchanged(
+                SystemCatalog.CLASS, oid, position, self._breaks.get((SystemCatalog.INHERITS, oid), ())
+            )
             oid = entry.parent if entry else 0
         return found
 

@@ -1,6 +1,6 @@
 """Decides which tables a transaction has dropped, truncated or altered, after all rows are identified. Pure.
 
-Rows stay unidentified before the first list of names, and between a VACUUM FULL of the catalogues and the next list.
+Rows stay unidentified before the first list of names, and between a VACUUM FULL of the catalogs and the next list.
 There the transaction's locks and removed files tell the tables.
 """
 
@@ -9,66 +9,67 @@ from collections.abc import Collection, Iterable, Iterator
 
 from haop.backup.changes.effects import Effects
 from haop.backup.changes.model import Kind
-from haop.backup.changes.names import Catalogue
-from haop.backup.changes.system_catalogs import DatabaseCatalogue, Row
+from haop.backup.changes.names import SystemCatalog
+from haop.backup.changes.system_catalogs import DatabaseCatalogs, Row
 
 UNKNOWN = 0  # in place of an OID
 
 
 class ChangedTables:
-    """Of one database."""
+    """The tables that each transaction of one database has dropped, truncated or altered."""
 
-    def __init__(self, catalogue: DatabaseCatalogue, transactions: Iterable[Effects]) -> None:
-        self._catalogue = catalogue
+    def __init__(self, catalog: DatabaseCatalogs, transactions: Iterable[Effects]) -> None:
+        self._catalog = catalog
         self._partitions: dict[int, set[int]] = defaultdict(set)
-        for entries in catalogue.entries.values():
+        for entries in catalog.entries.values():
             for _, entry in entries:
-                if catalogue.is_partitioned(entry.parent):
+                if catalog.is_partitioned(entry.parent):
                     self._partitions[entry.parent].add(entry.oid)
         # First all drops: only they show that a relation from before the first list was a table.
         self._dropped = {each.position: self._find_dropped(each) for each in transactions}
         self._dropped_at = {oid: position for position, oids in self._dropped.items() for oid in oids}
 
     def outlives(self, oid: int, position: int) -> bool:
-        """Whether a table exists both before and after that commit."""
-        created = self._catalogue.relations.get(oid, Row()).created
+        """Return whether a table exists both before and after the commit at a WAL position."""
+        created = self._catalog.relations.get(oid, Row()).created
         return (created or 0) < position < self._dropped_at.get(oid, position + 1)
 
-    def of(self, effects: Effects) -> Iterator[tuple[Kind, Collection[int]]]:
+    def by_kind(self, effects: Effects) -> Iterator[tuple[Kind, Collection[int]]]:
+        """Yield the OIDs of the tables that a transaction has dropped, truncated and altered, by kind of change."""
         yield Kind.DROPPED, self._dropped[effects.position]
         for kind, oids in (Kind.TRUNCATED, self._truncated(effects)), (Kind.COLUMNS_CHANGED, self._altered(effects)):
             yield kind, {oid for oid in oids if self.outlives(oid, effects.position)}
 
     def _tables(self, rows: Iterable[Row]) -> set[int]:
-        return {row.oid for row in rows if row.oid and self._catalogue.is_table(row.oid)}
+        return {row.oid for row in rows if row.oid and self._catalog.is_table(row.oid)}
 
     def _lost_file(self, effects: Effects) -> set[int]:
-        """The tables whose file was removed, without an identified row that explains it."""
+        """Return the tables whose file was removed, without an identified row that explains it."""
         explained = self._tables([*effects.deleted, *effects.emptied.values(), *effects.rewritten])
-        owners = self._tables(map(self._catalogue.relation_of, effects.removed_files))
+        owners = self._tables(map(self._catalog.relation_of, effects.removed_files))
         return owners.intersection(effects.locked) - explained
 
     def _find_dropped(self, effects: Effects) -> set[int]:
-        catalogue, position = self._catalogue, effects.position
+        catalog, position = self._catalog, effects.position
         dropped = self._tables(effects.deleted)
-        if all(row.oid and catalogue.is_table(row.oid) is not None for row in effects.deleted):
+        if all(row.oid and catalog.is_table(row.oid) is not None for row in effects.deleted):
             return dropped
         missing = effects.dropped_tables - len(self._tables(row for row in effects.deleted if not row.created))
         if missing <= 0:
             return dropped
         gone = self._lost_file(effects)
-        if catalogue.is_listed_after(position):  # a partitioned table has no file, but that list would show it
-            parents = (oid for oid in effects.locked if oid in self._partitions and catalogue.is_table(oid))
-            gone |= {oid for oid in parents if not catalogue.is_followed(Catalogue.CLASS, oid, position)}
-        gone = {oid for oid in gone - dropped if catalogue.last_use.get(oid, 0) <= position}
-        if effects.removed_files and not catalogue.is_listed_before(position):
+        if catalog.is_listed_after(position):  # a partitioned table has no file, but that list would show it
+            parents = (oid for oid in effects.locked if oid in self._partitions and catalog.is_table(oid))
+            gone |= {oid for oid in parents if not catalog.is_followed(SystemCatalog.CLASS, oid, position)}
+        gone = {oid for oid in gone - dropped if catalog.last_use.get(oid, 0) <= position}
+        if effects.removed_files and not catalog.is_listed_before(position):
             # Tables are locked before their indexes, and the two OIDs after that of a table belong to its types.
             locked = {*effects.locked}
             likely = [
-                oid for oid in effects.locked if catalogue.is_table(oid) is None and not locked & {oid + 1, oid + 2}
+                oid for oid in effects.locked if catalog.is_table(oid) is None and not locked & {oid + 1, oid + 2}
             ]
             for oid in likely[: max(missing - len(gone), 0)]:
-                catalogue.relations[oid] = Row(oid, is_table=True)
+                catalog.relations[oid] = Row(oid, is_table=True)
                 gone.add(oid)
         return dropped | gone
 
@@ -80,22 +81,27 @@ class ChangedTables:
         return self._with_parents(tables, effects)
 
     def _with_parents(self, tables: set[int], effects: Effects) -> set[int]:
-        """Adds the locked tables whose partitions are all among these; they have no file that would identify them."""
+        """Return `tables` with the locked partitioned tables whose partitions are all among them.
+
+        A partitioned table has no file that would identify it.
+        """
         for oid in reversed(effects.locked):  # a partitioned table is locked before its partitions
             partitions = {
                 each
                 for each in self._partitions.get(oid, ())
-                if self.outlives(each, effects.position) and oid in self._catalogue.ancestry(each, effects.position)
+                if self.outlives(each, effects.position) and oid in self._catalog.ancestry(each, effects.position)
             }
             if partitions and partitions <= tables:
                 tables.add(oid)
         return tables
 
     def _altered(self, effects: Effects) -> set[int]:
-        catalogue, position = self._catalogue, effects.position
+        catalog, position = self._catalog, effects.position
         locked = {oid for oid in effects.locked if self._may_be_table(oid) and self.outlives(oid, position)}
         tables = {row.oid for row in effects.widened}
-        has_unknown = any(not row.oid for row in effects.widened) and not self._identifies(Catalogue.CLASS, position)
+        has_unknown = any(not row.oid for row in effects.widened) and not self._identifies(
+            SystemCatalog.CLASS, position
+        )
         for column, rewritten in effects.columns:
             oid = column.oid or (column.table.oid if column.table else None)
             # Any rewrite of a table ends with updates of the columns that were added with a default.
@@ -105,17 +111,17 @@ class ChangedTables:
             if oid or effects.created_tables or (column.table and column.table.has_no_file):
                 continue
             if column.table not in effects.deleted:
-                has_unknown |= bool(column.table) or not self._identifies(Catalogue.ATTRIBUTE, position)
+                has_unknown |= bool(column.table) or not self._identifies(SystemCatalog.ATTRIBUTE, position)
         found = self._with_parents(locked.intersection(tables), effects)
         if not has_unknown or not locked - found:
             return found
-        families = {catalogue.ancestry(oid, position)[-1] for oid in locked}
+        families = {catalog.ancestry(oid, position)[-1] for oid in locked}
         return locked if len(families) == 1 else found or {UNKNOWN}
 
-    def _identifies(self, catalogue: Catalogue, position: int) -> bool:
-        """Whether a row that no list has identified is certainly not one of a table."""
-        return self._catalogue.is_listed_after(position, catalogue)
+    def _identifies(self, catalog: SystemCatalog, position: int) -> bool:
+        """Return whether a row that no list has identified is certainly not one of a table."""
+        return self._catalog.is_listed_after(position, catalog)
 
     def _may_be_table(self, oid: int) -> bool:
-        known = self._catalogue.is_table(oid)
-        return not self._catalogue.listed if known is None else known
+        known = self._catalog.is_table(oid)
+        return not self._catalog.listed if known is None else known

@@ -6,18 +6,18 @@ from haop.backup.changes.model import TableName
 
 _CHUNK = re.compile(r".+_\d+_chunk")
 _COMPRESSED = re.compile(r"compress_.+_\d+_chunk|_compressed_hypertable_\d+")
-_CATALOGUE_SCHEMAS = {"_timescaledb_catalog", "_timescaledb_config"}
+_CATALOG_SCHEMAS = {"_timescaledb_catalog", "_timescaledb_config"}
 
 
 def is_chunk(child: TableName) -> bool:
-    """Whether an inheritance child is a chunk. Its schema and the beginning of its name can be chosen."""
+    """Return whether an inheritance child is a chunk. Its schema and the beginning of its name can be chosen."""
     return bool(_CHUNK.fullmatch(child[1]))
 
 
 def is_compressed(table: TableName) -> bool:
-    """Whether it has the compressed rows of another table, with which it is altered and dropped."""
+    """Return whether a table holds the compressed rows of another table, with which it is altered and dropped."""
     return table[0] == "_timescaledb_internal" and bool(_COMPRESSED.fullmatch(table[1]))
 
 
-def is_catalogue(table: TableName) -> bool:
-    return table[0] in _CATALOGUE_SCHEMAS
+def is_catalog(table: TableName) -> bool:
+    return table[0] in _CATALOG_SCHEMAS

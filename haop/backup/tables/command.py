@@ -1,4 +1,4 @@
-"""The command line that runs the file of a move back."""
+"""The command line that runs the SQL file which moves restored tables back to their original schemas."""
 
 import re
 import shlex
@@ -12,7 +12,7 @@ from haop.system import privileges
 
 
 def psql_command(project: Project, database: str, plan: MoveBack, file: Path) -> str:
-    """The command for a shell in the current folder."""
+    """Return the `haop psql` command that moves restored tables back, for a shell in the current folder."""
     words = ["haop"]
     if user := privileges.switched_user():  # `haop psql` refuses root in the project of another user
         words = ["sudo", "-u", user, "haop"]
@@ -25,25 +25,25 @@ def psql_command(project: Project, database: str, plan: MoveBack, file: Path) ->
         words += ["-U", role]
     if role or database != project.spec.database:
         words += ["-d", _for_psql(database)]
-    return shlex.join([*words, "-f", _from_here(file)])
+    return shlex.join([*words, "-f", _relative_path(file)])
 
 
 def folder_option(project: Project) -> list[str]:
-    """The option -C, unless haop finds this project from the current folder."""
+    """Return the option -C, unless haop finds this project from the current folder."""
     with suppress(Refused, OSError):
         if location.find(Path.cwd()) == project.root:
             return []
-    return ["-C", _from_here(project.root)]
+    return ["-C", _relative_path(project.root)]
 
 
-def _from_here(path: Path) -> str:
+def _relative_path(path: Path) -> str:
     with suppress(ValueError, OSError):
         return str(path.relative_to(Path.cwd()))
     return str(path)
 
 
 def _for_psql(database: str) -> str:
-    r"""The value of -d: psql would take some names for connection strings.
+    r"""Return a database name as the value of psql's -d, which would take some names for connection strings.
 
     >>> print(_for_psql("my shop"), _for_psql("host=it's"))
     my shop dbname='host=it\'s'

@@ -1,4 +1,4 @@
-"""Loads the output of a restored copy into the live database: creates the objects, and fills the tables."""
+"""Loads the dump of the recovered server into the live database: creates the objects, and fills the tables."""
 
 import secrets
 from collections import Counter
@@ -44,7 +44,7 @@ class Loaded:
 
 
 def roles(link: BoundedConnection) -> dict[str, bool]:
-    """Each role, and whether it is a superuser."""
+    """Return whether each role is a superuser, by its name."""
     return dict(link.execute("SELECT rolname, rolsuper FROM pg_roles").fetchall())
 
 
@@ -112,8 +112,8 @@ def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
             raise HaopError(f"a range type in {manifest.schemas[0]} was renamed during the restore")
 
 
-def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
-    """Create the new schemas with all their objects, in one transaction.
+def load_dump(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
+    """Create the new schemas with all objects and rows of a dump, in one transaction.
 
     Raises:
         Unanswered: the server refused something.
@@ -143,12 +143,15 @@ def fill(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
 
 
 def checksum_query(schemas: Sequence[str]) -> str:
-    """The query for `Loaded.checksum`. The names of the new schemas need no quotes."""
+    """Return the query that computes a checksum of the definitions in these schemas.
+
+    The names of the new schemas need no quotes.
+    """
     return query("backup/tables/checksum").format(schemas=" ".join(schemas))
 
 
 def left_out(manifest: Manifest, owner: str) -> dict[str, Sequence[str]]:
-    """The names of all that the loaded objects lack when they have this owner, by kind."""
+    """Return the names of what was not restored with the objects when `owner` owns them, by kind."""
     owned = [each for each in manifest.objects if each.whole or each.kind in {"TABLE", "STATISTICS"}]
     more = {
         f"owners (now {owner})": sorted({each.owner for each in owned} - {owner}),
@@ -158,7 +161,9 @@ def left_out(manifest: Manifest, owner: str) -> dict[str, Sequence[str]]:
 
 
 def former_owner(manifest: Manifest, superuser: Mapping[str, bool]) -> str | None:
-    """The former owner of the tables; None if there were several, it is gone, or another role would gain rights.
+    """Return the role that owned the restored tables.
+
+    Returns None if there were several, it is gone, or another role would gain rights.
 
     Autovacuum runs index expressions as the table's owner, so a superuser gets only what superusers have written.
     """
@@ -170,7 +175,7 @@ def former_owner(manifest: Manifest, superuser: Mapping[str, bool]) -> str | Non
 
 
 def _loses_definer(item: Item, owner: str) -> bool:
-    """Whether a SECURITY DEFINER function would run with the rights of another role than before."""
+    """Return whether a SECURITY DEFINER function would run with the rights of another role than before."""
     return item.definer and item.owner != owner
 
 
@@ -220,7 +225,10 @@ def _copy(link: BoundedConnection, statement: str, pieces: Iterator[bytes]) -> i
 
 
 def _require_all_rows(manifest: Manifest, loaded: Counter[int], selected: Mapping[int, int]) -> None:
-    """An extension may keep a table's rows in a place that haop does not know."""
+    """Raise an error if a table got another number of rows than it had in the recovered server.
+
+    An extension may keep a table's rows in a place that haop does not know.
+    """
     for each in manifest.objects:
         if each.key in selected and loaded[each.key] != selected[each.key]:
             raise HaopError(
@@ -279,7 +287,7 @@ def _routine(item: Item, schema: str) -> sql.Composed:
 
 
 def _reaches_superuser(link: BoundedConnection, role: str) -> bool:
-    """Whether the role's members can SET ROLE to a superuser."""
+    """Return whether the role's members can SET ROLE to a superuser."""
     found = link.execute("SELECT 1 FROM pg_roles WHERE rolsuper AND pg_has_role(%s::name, oid, 'MEMBER')", [role])
     return bool(found.fetchone())
 

@@ -1,4 +1,4 @@
-"""The inputs of a table restore: the manifest and rows that the restored copy prints, and the live objects."""
+"""The inputs of a table restore: the manifest and rows that the recovered server prints, and the live objects."""
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -59,7 +59,7 @@ class Item:
 
     @property
     def whole(self) -> bool:
-        """Whether it is a top-level object, not a part of another."""
+        """Whether the item is a top-level object, not a part of another."""
         return self.key == self.unit
 
     @property
@@ -67,8 +67,8 @@ class Item:
         return format_table_name((self.home, self.name))
 
 
-class Home(NamedTuple):
-    """A former schema."""
+class FormerSchema(NamedTuple):
+    """A schema that restored objects were in at the recovery target."""
 
     key: int
     name: str
@@ -84,7 +84,10 @@ class Need(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """Statements of the move back, with the former names. They create an object, or give one a property."""
+    """Statements that create an object, or give one a property, when restored tables move back.
+
+    They use the former names.
+    """
 
     key: int | None  # by which other steps need it
     label: str | None  # type and identity of the object that it creates; None for a property
@@ -114,7 +117,7 @@ class Manifest:
     used_schemas: Sequence[str]
     authors: Sequence[str]  # the former owners of all restored or reused objects
     left_out: Mapping[str, Sequence[str]]  # names, by their kind
-    homes: Sequence[Home]
+    homes: Sequence[FormerSchema]
     steps: Sequence[Step]
 
     @classmethod
@@ -123,18 +126,18 @@ class Manifest:
         found["objects"] = [
             Item(**{**each, "arguments": tuple(map(Argument._make, each["arguments"]))}) for each in found["objects"]
         ]
-        found["homes"] = [*map(Home._make, found["homes"])]
+        found["homes"] = [*map(FormerSchema._make, found["homes"])]
         found["steps"] = [Step(**{**each, "needs": [*map(Need._make, each["needs"])]}) for each in found["steps"]]
         return cls(**{**found, "extensions": dict(found["extensions"]), "left_out": dict(found["left_out"])})
 
     @property
     def schemas(self) -> list[str]:
-        """The new schemas."""
+        """The names of the new schemas into which the objects are restored."""
         return sorted({each.schema for each in self.objects})
 
 
 class TableDump:
-    """The restored copy's output: the manifest, the SQL for before and after the load, the rows, and their counts.
+    """The recovered server's output: the manifest, the SQL for before and after the load, the rows, their counts.
 
     The constructor blocks until the manifest and the SQL have arrived.
 
@@ -149,7 +152,7 @@ class TableDump:
         self.before, self.after = [self._take(int(size)) for size in self._line().split()]
 
     def rows(self) -> Iterator[bytes]:
-        """The rows of the next table, in pieces of any size."""
+        """Yield the rows of the next table, in pieces of any size."""
         self._need(len(_END) - 1)
         if not self._unread.startswith(_END[1:]):
             while (end := self._unread.find(_END)) < 0:
@@ -159,7 +162,10 @@ class TableDump:
         self._take(len(_END) - 1)
 
     def counts(self) -> dict[int, int]:
-        """The number of rows that SELECT gave in the copy, by the key of the table. They follow the last rows."""
+        """Read and return the number of rows of each table in the recovered server, by the table's key.
+
+        They follow the last rows.
+        """
         return {int(key): int(count) for key, count in map(bytes.split, b"".join(self.rows()).splitlines())}
 
     def finish(self) -> None:
@@ -194,7 +200,7 @@ class Names:
     keywords: Collection[str]  # that need quotes
 
     def has(self, kind: str, schema: str, name: str, arguments: tuple[Argument, ...] = ()) -> bool:
-        """Whether the name is taken for an object of that kind. Relations and types share a namespace."""
+        """Return whether the name is taken for an object of that kind. Relations and types share a namespace."""
         shared = kind in {"VIEW", "MATERIALIZED VIEW", "SEQUENCE", "INDEX", "TYPE"}
         return ("TABLE" if shared else kind, schema, name, arguments) in self.taken
 
@@ -204,7 +210,9 @@ def has_database(link: BoundedConnection, name: str) -> bool:
 
 
 def script_arguments(link: BoundedConnection, asked: Sequence[tuple[str, str | None]], user: str) -> list[str]:
-    """The arguments WISH, SQL and FINGERPRINT of `table` in the backup script.
+    """Return the arguments with which `backup.sh` dumps tables from a recovered server.
+
+    They are WISH, SQL and FINGERPRINT of its `table`: the selection, the script, and the live objects.
 
     Args:
         link: a superuser's connection to the database that gets the tables.
@@ -225,7 +233,7 @@ def script_arguments(link: BoundedConnection, asked: Sequence[tuple[str, str | N
 
 
 def live_names(link: BoundedConnection, schemas: Collection[str]) -> Names:
-    """All schema names, and the names of the objects in `schemas`."""
+    """Return all schema names, and the names of the objects in `schemas`."""
     found = link.execute(query("backup/tables/names"), {"schemas": list(schemas)})
     return Names(
         {name for (name,) in link.execute("SELECT nspname FROM pg_namespace")},

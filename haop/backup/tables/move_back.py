@@ -26,7 +26,7 @@ _WITH_OTHERS_CODE = """
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveBack:
-    """The contents of the SQL file."""
+    """The plan for moving restored tables back to their original schemas, from which the SQL file is written."""
 
     schemas: Sequence[str]  # the new ones
     moves: Moves
@@ -42,7 +42,10 @@ class MoveBack:
 def plan(
     link: BoundedConnection, manifest: Manifest, names: Names, loader: str, owner: str, *, can_log_in: bool
 ) -> MoveBack:
-    """Compare the manifest with the live database, as a superuser. `can_log_in`: `haop psql` can, as `loader`."""
+    """Plan how restored objects move back to their original schemas, by comparing them with the live database.
+
+    `link` is a superuser's connection. `can_log_in` says whether `haop psql` can log in as `loader`.
+    """
     moves = plan_moves(manifest.objects, manifest.needs, names, owner)
     asked = {"role": owner, "facts": ["SUPERUSER", *facts_to_check(manifest)]}
     link.execute("SET jit = off")
@@ -69,9 +72,9 @@ def _left_out(manifest: Manifest, moves: Moves, choice: StepChoice, owner: str) 
     missing = {(kind, name) for kind, names in load.left_out(manifest, owner).items() for name in names}
     missing -= {(step.kind, step.name) for step in choice.chosen}
     missing |= {(step.kind, step.name) for step in choice.impossible if step.kind and step.name}
-    for home in manifest.homes:
-        if home.name in moves.new_schemas and home.owner != owner:
-            missing.add((f"owners (now {owner})", home.owner))
+    for schema in manifest.homes:
+        if schema.name in moves.new_schemas and schema.owner != owner:
+            missing.add((f"owners (now {owner})", schema.owner))
     by_kind = defaultdict(list)
     for kind, name in sorted(missing):
         by_kind[kind].append(name)
@@ -86,7 +89,7 @@ def _address(link: BoundedConnection, item: Item) -> tuple[int, int]:
 
 
 def _safe_schemas(link: BoundedConnection, manifest: Manifest, owner: str) -> dict[str, str]:
-    """The schemas for the owner's search path, each with its quoted name."""
+    """Return the schemas for the owner's search path, each with its quoted name."""
     unsafe = {name for (name,) in link.execute(_WITH_OTHERS_CODE, [owner])}
     needed = [fact.removeprefix(_IN_PATH) for fact in facts_to_check(manifest) if fact.startswith(_IN_PATH)]
     safe = {}

@@ -23,7 +23,10 @@ _MULTIRANGE_FOLLOWS_OWNER = 17  # from this version on
 
 
 def render(plan: MoveBack, checksum: str, major: int) -> str:
-    """The file for psql. `checksum` is that of the definitions at the end of the load."""
+    """Return the SQL file for psql that moves restored tables back to their original schemas.
+
+    `checksum` is that of the definitions at the end of the load.
+    """
     moves = plan.moves
     relations = [each for each in moves.subjects if each.kind in RELATIONS]
     fields = {
@@ -65,7 +68,10 @@ def _settings(plan: MoveBack, major: int) -> Iterator[str]:
 
 
 def _change_of_owner(plan: MoveBack, checksum: str, major: int) -> Iterator[str]:
-    """The loader may have added code, which the owner would run. The check comes last, when the objects are locked."""
+    """Yield the statements that give the objects to their owner, and fail if a definition has changed.
+
+    The loader may have added code, which the owner would run. The check comes last, when the objects are locked.
+    """
     if plan.owner == plan.loader:
         return
     objects = [f"SCHEMA {schema}" for schema in plan.schemas]
@@ -111,7 +117,7 @@ def _statements(steps: Sequence[Step]) -> list[str]:
 
 
 def _block(depth: int, statements: Iterable[str]) -> str:
-    """Indents only the first line of each statement: the others may be inside a name or a string."""
+    """Join statements, and indent only the first line of each: the others may be inside a name or a string."""
     return "\n".join("    " * depth + statement for statement in statements)
 
 
@@ -120,12 +126,12 @@ def _execute(statement: str) -> str:
 
 
 def _identifier(name: str) -> str:
-    """Always in quotes, and without the escapes that `to_regclass` does not read."""
+    """Return a name as an SQL identifier, always quoted, and without escapes, which `to_regclass` does not read."""
     return '"{}"'.format(name.replace('"', '""'))
 
 
 def _literal(text: str) -> str:
-    """A string constant that shows the text as it is.
+    """Return a dollar-quoted SQL string constant, which shows the text as it is.
 
     >>> print(_literal("it's"), _literal("$$ $_"))
     $$it's$$ $__$$$ $_$__$

@@ -26,7 +26,10 @@ class Moves:
 
 
 def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names, owner: str) -> Moves:
-    """Each object moves with its parts and dependencies, which DROP SCHEMA ... CASCADE would otherwise drop."""
+    """Choose the restored objects that move back to their original schemas, and return the statements for it.
+
+    Each object moves with its parts and dependencies, which DROP SCHEMA ... CASCADE would otherwise drop.
+    """
     needed: dict[int, list[int]] = defaultdict(list)
     for unit, other in needs:
         needed[unit].append(other)
@@ -67,7 +70,10 @@ class _Mover:
         self._stuck: list[str] = []
 
     def run(self, subjects: Sequence[Item], moving: Sequence[Item]) -> Moves:
-        """Indexes and sequences get free names before their table moves; signatures name types that have moved."""
+        """Return the statements that move the objects, in a valid order.
+
+        Indexes and sequences get free names before their table moves; signatures name types that have moved.
+        """
         sql_names = {each.key: self._object(each, each.name) for each in moving}
         for each in sorted(moving, key=lambda each: (not each.follows, not _is_type(each), each.kind != "TABLE")):
             self._move(each)
@@ -102,8 +108,8 @@ class _Mover:
             return
         if item.home not in self._schemas:
             self._schemas.add(item.home)
-            home, owner = self._name(item.home), self._name(self._owner)
-            self._statements.append(f"CREATE SCHEMA IF NOT EXISTS {home} AUTHORIZATION {owner};")
+            schema, owner = self._name(item.home), self._name(self._owner)
+            self._statements.append(f"CREATE SCHEMA IF NOT EXISTS {schema} AUTHORIZATION {owner};")
         self._statements.append(f"ALTER {self._object(item, name)} SET SCHEMA {self._name(item.home)};")
         if _is_type(item):
             self._types[item.schema, item.name] = item.home, name

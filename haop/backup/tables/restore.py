@@ -46,7 +46,7 @@ class RestoredTables:
 
 
 def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
-    """The endpoint of the primary, after checking that it can take the tables.
+    """Return the endpoint of the primary, after checking that the tables can be restored into it.
 
     Raises:
         NoPrimary: there is no primary.
@@ -83,7 +83,7 @@ def _require_loader(link: BoundedConnection, role: str, database: str) -> None:
 
 
 def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, progress: Progress) -> RestoredTables:
-    """Recover a temporary copy, and load its tables and their dependencies into a new schema.
+    """Recover a temporary server, and load the selected tables with their dependencies into a new live schema.
 
     Raises:
         NoPrimary: there is no primary to copy them to.
@@ -112,7 +112,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
             if as_application
             else load.temporary_loader(endpoint, admin, dump.manifest, application.session)
         ) as loader:
-            loaded = load.fill(endpoint, loader, dump)
+            loaded = load.load_dump(endpoint, loader, dump)
         record_names(cluster)  # else `haop backup changes` might list the drop of the new schema as a mistake
         with _advising_to_drop(dump.manifest), connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
             restored = _finish(cluster, link, selection, dump.manifest, loaded)
@@ -128,7 +128,10 @@ def _declared_role(spec: ClusterSpec, selection: TableSelection) -> str | None:
 
 @contextmanager
 def _advising_an_earlier_time() -> Iterator[None]:
-    """Only the recovered copy can tell that a table, schema or database did not exist at the target."""
+    """Add a hint to the error that a table, schema or database did not exist at the target.
+
+    Only the recovered server can tell that.
+    """
     try:
         yield
     except NotAtTarget as error:
@@ -156,7 +159,7 @@ def _finish(
     """Prepare the objects for being moved back, write the file that does it, and build the result."""
     owner = loaded.owner
     load.reassign_constructors(link, manifest)
-    names = live_names(link, [home.name for home in manifest.homes])
+    names = live_names(link, [schema.name for schema in manifest.homes])
     moves = plan_moves(manifest.objects, manifest.needs, names, owner)
     plan, file = None, TABLE_RESTORES.path(cluster.project) / f"{manifest.schemas[0]}.sql"
     if moves.subjects:

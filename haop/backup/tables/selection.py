@@ -23,7 +23,7 @@ class TableSelection:
 def parse_selection(
     tables: Sequence[str], schemas: Sequence[str], database: str | None, default: str, role: str | None
 ) -> TableSelection:
-    """The tables and schemas that these options select; `default` is the database without --database.
+    """Return the tables and schemas that these options select; `default` is the database without --database.
 
     Raises:
         Refused: nothing is named, a name is invalid, or a schema is a system schema.

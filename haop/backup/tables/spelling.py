@@ -8,7 +8,9 @@ _TOKEN = re.compile(rf"""'[^']*'|"[^"]*"|--[^\n]*|(\$\w*\$).*?\1|{re.escape(_END
 
 
 def keep_varchar_lists(statements: str) -> str:
-    """`IN` on a varchar is printed with a cast of the array, which the parser would move to each element.
+    """Return the statements with a further cast on each varchar list, so that PostgreSQL reads it back unchanged.
+
+    `IN` on a varchar is printed with a cast of the array, which the parser would move to each element.
 
     The dump would then differ, and a partition's CHECK would not match its parent's.
 

@@ -8,22 +8,26 @@ from haop.backup.tables.moves import Moves
 
 
 def facts_to_check(manifest: Manifest) -> list[str]:
-    """The facts about the live database on which the choice depends; see `sql/facts.sql`."""
+    """Return the facts about the live database that decide which steps of a move back can run; see `sql/facts.sql`."""
     facts = {need.fact for step in manifest.steps for need in step.needs}
     facts |= {f"EXISTS {step.label}" for step in manifest.steps if step.label}
     facts |= {f"EXISTS table {table}" for step in manifest.steps for table in step.tables}
     facts |= {f"OID {step.table_oid}" for step in manifest.steps if step.table_oid}
-    for home in manifest.homes:
-        facts |= rights_in(home.name)
+    for schema in manifest.homes:
+        facts |= rights_in(schema.name)
     return sorted(facts)
 
 
 def rights_in(schema: str) -> set[str]:
+    """Return the names of the facts that the owner has USAGE and CREATE in a schema."""
     return {f"USAGE IN {schema}", f"CREATE IN {schema}"}
 
 
 class StepChoice:
-    """`chosen` has each step after those that it needs. `impossible` steps have another owner, or lack something."""
+    """The steps of a move back, divided into those that run and those that cannot.
+
+    `chosen` has each step after those that it needs. `impossible` steps have another owner, or lack something.
+    """
 
     def __init__(
         self, manifest: Manifest, moves: Moves, facts: Collection[str], owner: str, *, can_set_role: bool
@@ -41,7 +45,7 @@ class StepChoice:
                 self._caused[cause].append(step)
 
         self._is_there: dict[int | None, bool] = {}
-        back = [home.key for home in manifest.homes if home.name in moves.new_schemas]
+        back = [schema.key for schema in manifest.homes if schema.name in moves.new_schemas]
         for item in moves.items:
             if item.key not in moves.renamed and f"USAGE IN {item.home}" in self._facts:
                 back.append(item.key)
@@ -56,7 +60,7 @@ class StepChoice:
                 self._add(step)
 
     def _find_lost(self, back: Sequence[int], *, is_still_to_drop: bool) -> set[int]:
-        """The keys of the objects that went, or will go, with the dropped ones."""
+        """Return the keys of the objects that went, or will go, with the dropped ones."""
         lost, waiting = set[int](), list(back)
         while waiting:
             for step in self._caused[waiting.pop()]:
@@ -92,7 +96,7 @@ class StepChoice:
             self._add_properties(step.key)
 
     def _provide(self, need: Need) -> bool:
-        """Whether the need is met, after adding the step that creates a missing object."""
+        """Return whether the need is met, after adding the step that creates a missing object."""
         creator = self._creators.get(need.key)
         if creator and (need.key in self._lost or not self._exists(creator)):
             self._add(creator)

@@ -78,7 +78,7 @@ def list_backups(
         show(results.offsite(commands.offsite_contents(cluster)), as_json)
     else:
         repository = commands.contents(cluster)
-        show(results.backups(repository, commands.former_histories(cluster, repository)), as_json)
+        show(results.backups(repository, commands.previous_version_backups(cluster, repository)), as_json)
 
 
 app.command()(changes)
@@ -131,7 +131,7 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
     """
     from haop.backup import commands
 
-    commands.mark(open_cluster(ctx), backup, kept=True)
+    commands.set_kept(open_cluster(ctx), backup, kept=True)
 
 
 @app.command()
@@ -144,7 +144,7 @@ def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
     """
     from haop.backup import commands
 
-    commands.mark(open_cluster(ctx), backup, kept=False)
+    commands.set_kept(open_cluster(ctx), backup, kept=False)
 
 
 @app.command()
@@ -188,7 +188,7 @@ def restore_point(
     if not _POINT.fullmatch(name):
         raise Refused(f"a restore point cannot be called {name!r}", hint="letters, digits, dots, dashes, underscores")
     cluster = open_cluster(ctx)
-    lsn = commands.restore_point(cluster, name)
+    lsn = commands.create_restore_point(cluster, name)
     if not commands.contents(cluster).health.restorable:
         hint = "take a backup: haop backup; then repeat this command"
         Terminal().warn("this point cannot be restored: no usable backup is older", hint)

@@ -86,7 +86,10 @@ def _parse_query(since: str | None, until: str | None, database: str | None, tab
 
 
 def _with_names_checked(listing: "Listing") -> "Listing":
-    """A mistyped name must not look like a table without changes."""
+    """Return the listing, with a warning about unknown names; refuse those if nothing was found.
+
+    A mistyped name must not look like a table without changes.
+    """
     if not listing.unknown_names:
         return listing
     from haop.model.text import one_line

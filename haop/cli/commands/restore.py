@@ -160,27 +160,29 @@ def copy(
       haop copy ../rehearsal --offsite --to-time "2026-01-31 12:00"
       haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
-    from haop.backup import staging_cluster as operation
-    from haop.backup.request import start_copy
+    from haop.backup import staging_cluster
+    from haop.backup.request import start_staging_cluster
     from haop.cli.output import restore as results
     from haop.operations.init import InitOptions
     from haop.unreplicated import unlogged
 
     request = restore_options.request(to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes)
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
-    options = operation.Options(InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image)
+    options = staging_cluster.Options(
+        InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image
+    )
     where = folder(ctx) / directory
     source = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
-    cluster, recovery = operation.create(source, where, options, request, Terminal(), offsite=offsite)
-    assessment = start_copy(source, cluster, Terminal())
+    cluster, recovery = staging_cluster.create(source, where, options, request, Terminal(), offsite=offsite)
+    assessment = start_staging_cluster(source, cluster, Terminal())
     _warn([finding.message for finding in unlogged.warnings(cluster, "in the copy")])
-    if servers := operation.foreign_servers(cluster):
+    if servers := staging_cluster.foreign_servers(cluster):
         Terminal().warn(
             f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
             "before you use the copy, give these servers another address there, with ALTER SERVER",
         )
     show(results.recovered(recovery, err=as_json))
-    show(results.copied(cluster, assessment), as_json)
+    show(results.staging_cluster_started(cluster, assessment), as_json)
 
 
 def _listing_command(tables: Sequence[str], database: str | None) -> str:

@@ -38,7 +38,7 @@ def parse_target(
     latest: bool,
     listing: str = "haop backup changes",
 ) -> "Target":
-    """The recovery target of these options. `listing` is the command that helps to find one.
+    """Return the recovery target of these options. `listing` is the command that helps to find one.
 
     Raises:
         Refused: not exactly one was given, or it cannot be read.
@@ -72,20 +72,20 @@ def request(
     name: str | None,
     lsn: str | None,
     before: str | None,
-    line: str | None,
+    lineage: str | None,
     *,
     accept_loss: bool,
     yes: bool,
 ) -> "Request":
-    """The restore request for a new cluster; without a target, the latest state."""
+    """Return the restore request for a new cluster; without a target, the latest state."""
     from haop.backup.from_backup import Request
 
     target = parse_target(time, name, lsn, before, latest={time, name, lsn, before} == {None})
     return Request(
         target=target,
         accept_loss=accept_loss,
-        line=line,
-        ask=partial(_ask_line, yes=yes),
+        lineage=lineage,
+        ask=partial(_ask_lineage, yes=yes),
         confirm=partial(_confirm, yes=yes),
     )
 
@@ -96,15 +96,15 @@ def _confirm(warning: str, *, yes: bool) -> bool:
     return terminal.allows("Restore until that commit?")
 
 
-def _ask_line(lines: "Sequence[Lineage]", *, yes: bool) -> "Lineage":
-    """Ask which cluster's line of backups to restore. --yes chooses only one that began first and ended last."""
+def _ask_lineage(lineages: "Sequence[Lineage]", *, yes: bool) -> "Lineage":
+    """Ask which lineage of backups to restore. --yes chooses only one that began first and ended last."""
     from haop.backup.repository import likely_production
 
     terminal = Terminal()
-    terminal.caution(f"{len(lines)} clusters have written to these backups:")
-    for line in lines:
-        terminal.remark(f"  {line}")
-    by_name, likely = {line.name: line for line in lines}, likely_production(lines)
+    terminal.caution(f"{len(lineages)} clusters have written to these backups:")
+    for lineage in lineages:
+        terminal.remark(f"  {lineage}")
+    by_name, likely = {lineage.name: lineage for lineage in lineages}, likely_production(lineages)
     if yes and likely:
         terminal.remark(f"restoring {likely.name}: it was there first, and has the last commit")
         return likely

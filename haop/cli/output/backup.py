@@ -9,32 +9,34 @@ from haop.backup.repository import Backup, Lineage, Repository, local_time
 from haop.cli.output import Part, Result, styled
 
 
-def backups(repository: Repository, former: Sequence[Lineage]) -> Result:
+def backups(repository: Repository, previous: Sequence[Lineage]) -> Result:
+    """Return the text and JSON that list a repository's backups, followed by those of previous versions."""
     text = [*_table(repository), *_remarks(repository)]
-    for line in former:
-        text += ["", *_line(line, offsite=False)]
-    earlier = [{"line": each.name, **_document(each.repository)} for each in former]
+    for lineage in previous:
+        text += ["", *_lineage_text(lineage, offsite=False)]
+    earlier = [{"line": each.name, **_document(each.repository)} for each in previous]
     return Result(text, {"schema": "haop.backups/1", **_document(repository), "former": earlier})
 
 
-def offsite(lines: Sequence[Lineage]) -> Result:
-    text = [part for line in lines for part in _line(line, offsite=True)]
+def offsite(lineages: Sequence[Lineage]) -> Result:
+    """Return the text and JSON that list the backups of each lineage in the offsite store."""
+    text = [part for lineage in lineages for part in _lineage_text(lineage, offsite=True)]
     documents = [
         {"line": each.name, "born": each.restored_at and each.restored_at.isoformat(), **_document(each.repository)}
-        for each in lines
+        for each in lineages
     ]
     empty = "the offsite store is empty, does not exist, or has another OFFSITE_PASSWORD"
     return Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
 
 
-def _line(line: Lineage, *, offsite: bool) -> Iterator[Part]:
-    yield styled(f"line {line}", "bold")
-    yield from _table(line.repository)
-    if not line.repository.backups:
+def _lineage_text(lineage: Lineage, *, offsite: bool) -> Iterator[Part]:
+    yield styled(f"line {lineage}", "bold")
+    yield from _table(lineage.repository)
+    if not lineage.repository.backups:
         why = "; see why: haop logs --node offsite" if offsite else ""
         yield f"it has no complete backup, so nothing can be restored{why}"
-    elif line.repository.ended:
-        yield f"to restore it: {copy_command(line, offsite=offsite)}"
+    elif lineage.repository.ended:
+        yield f"to restore it: {copy_command(lineage, offsite=offsite)}"
 
 
 def _document(repository: Repository) -> dict[str, object]:

@@ -37,14 +37,20 @@ _table_name = lru_cache(maxsize=4096)(format_table_name)
 
 
 def listed(query: Query, listing: Listing, default_database: str, haop: str) -> Result:
-    """`default_database` is that of `haop restore --table` without --database; `haop` begins a printed command."""
+    """Return the text and JSON of `haop backup changes`, with exit code 3 if some WAL could not be read.
+
+    `default_database` is that of `haop restore --table` without --database; `haop` begins a printed command.
+    """
     is_complete = all(period.is_before_archive for period in listing.unread)
     text = _text(query, listing, default_database, haop)
     return Result(text, partial(_document, query, listing), 0 if is_complete else 3)
 
 
 def table(changes: Iterable[Change], *, numbered: bool = False) -> Iterator[str]:
-    """The heading, and a line for each change. A line with the date precedes each day, unless all are of today."""
+    """Yield the heading, and a line for each change.
+
+    A line with the date precedes each day, unless all are of today.
+    """
     rest = iter(changes)
     first = [*islice(rest, _BATCH)]
     if not first:
@@ -70,7 +76,7 @@ def lacks_name(change: Change) -> bool:
 
 
 def table_options(tables: Iterable[TableName], database: str, default_database: str) -> str:
-    """The options that name these tables, for a shell."""
+    """Return the options that name these tables, for a shell."""
     options = [f"--table {shlex.quote(format_table_name(each))}" for each in tables]
     if database != default_database:
         options.append(f"--database {_shell_word(database)}")
@@ -78,10 +84,12 @@ def table_options(tables: Iterable[TableName], database: str, default_database: 
 
 
 def warn_of_unread(period: Unread) -> None:
+    """Warn that the WAL of a period could not be read."""
     warn(_unread(period), "check the archiving: haop status; and the stored WAL: haop backup verify")
 
 
 def warn_of_closed(database: str, role: str) -> None:
+    """Warn that a database's tables are listed by number, because the monitoring role may not connect to it."""
     name, grantee = (quoted(each, keywords=[each]) for each in (database, role))  # either may be a keyword
     warn(
         f"the tables of the database {name} are listed by number: {role} may not connect to record their names",
@@ -98,6 +106,7 @@ class _Seen:
         self.suspect: list[Change] = []  # the changes of the last commit among the likeliest mistakes
 
     def watch(self, changes: Iterable[Change]) -> Iterator[Change]:
+        """Yield the changes as they are, and note the likeliest mistake and whether a name is missing."""
         best = (False, False, False)
         of_commit: list[Change] = []
         for change in changes:
@@ -144,7 +153,7 @@ def _nothing_found(query: Query, unread: Sequence[Unread]) -> Iterator[str]:
 
 
 def _next_steps(changes: Sequence[Change], query: Query, default_database: str) -> Iterator[tuple[str, str]]:
-    """The purpose and the arguments of each way back to the state before one commit."""
+    """Yield the purpose and the arguments of each way back to the state before one commit."""
     first = changes[0]
     before = f"--before {first.commit}"
     copy = f"copy ../before-{first.commit.lsn.position:x} {before}"
@@ -194,7 +203,7 @@ def _day_and_time(second: int) -> tuple[str, str]:
 
 
 def _shell_word(text: str) -> str:
-    r"""Quoted for a shell, without control characters.
+    r"""Return a text quoted for a shell, without control characters.
 
     >>> print(_shell_word("my shop"), _shell_word("a\nb"))
     'my shop' $'a\012b'
@@ -223,7 +232,10 @@ def _document(query: Query, listing: Listing) -> Document:
 
 
 def _entry(change: Change) -> str:
-    """Most keys repeat from one change to the next, and `json.dumps` would take most of the command's time."""
+    """Return a change as JSON text.
+
+    Most keys repeat from one change to the next, and `json.dumps` would take most of the command's time.
+    """
     subject = _subject_keys(
         change.database, change.database_oid, change.table, change.earlier_name, (change.oid, change.filenode)
     )

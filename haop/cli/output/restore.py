@@ -21,28 +21,34 @@ _KINDS_SHOWN = ("dependent views", "foreign keys", "grants", "policies", "trigge
 
 
 def recovered(recovery: Recovery, *, shown: Sequence[str] = (), err: bool = False) -> Result:
-    """What was restored, after the warnings that are not `shown` yet; with `err`, on standard error."""
+    """Return the line that says what was restored, after the warnings that are not `shown` yet.
+
+    With `err`, it goes to standard error.
+    """
     warnings = [partial(warn, remark, None) for remark in recovery.remarks if remark not in shown]
     choice = recovery.choice
     return Result([*warnings, styled(f"restored {choice.summary}, from backup {choice.backup.id}", err=err)])
 
 
 def replaced(cluster: Cluster, assessment: Assessment, old_data: str | None) -> Result:
+    """Return the output after a restore of the whole cluster: where the old data are, and the status."""
     return started(cluster, assessment, *filter(None, [old_data]))
 
 
-def copied(cluster: Cluster, assessment: Assessment) -> Result:
+def staging_cluster_started(cluster: Cluster, assessment: Assessment) -> Result:
+    """Return the output of `haop copy`: where the staging cluster is, and its status."""
     where = f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes"
     return started(cluster, assessment, where)
 
 
 def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery) -> str:
+    """Return the line that a dry run of a table restore prints."""
     what = selection if selection.database == spec.database else f"{selection} of the database {selection.database}"
     return f"plan: copy {what} from {recovery.choice.summary}, with backup {recovery.choice.backup.id}"
 
 
 def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> Result:
-    """What was restored, what was left out, and the SQL to move it back by hand."""
+    """Return what was restored, what was left out, and the SQL to move it back by hand."""
     lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
     if selection.database != spec.database or selection.role:
         lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
@@ -53,7 +59,10 @@ def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTable
 
 
 def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> Result:
-    """The last lines of a table restore. The exit code is 3 if a requested table lacks rows."""
+    """Return the last lines of a table restore, which say how to move the tables or their rows back.
+
+    The exit code is 3 if a requested table lacks rows.
+    """
     warnings = [
         partial(warn, f"{table.schema}.{table.name} lacks the rows of {_abbreviate(table.gaps)}", None)
         for table, _ in restored.tables
