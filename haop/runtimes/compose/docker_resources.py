@@ -4,11 +4,9 @@ The resources are containers, images, volumes and networks. They are recorded be
 and volumes it uses, and a prune removes the container first.
 """
 
-import json
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from haop.docker import images, volumes
@@ -20,7 +18,7 @@ from haop.project import Project, claims
 from haop.runtimes.base import Step
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.stack import Stack
-from haop.system import state_file
+from haop.state.core.runtimes import DOCKER_RESOURCES
 from haop.system.tolerance import tolerated
 
 _SERVICE_LABEL, _ONE_OFF_LABEL = "com.docker.compose.service", "com.docker.compose.oneoff"
@@ -35,8 +33,8 @@ def record_in_use(project: Project, containers: Containers) -> None:
     recorded = _read_record(project)
     resources = recorded | _list_in_use(project, containers)
     if resources != recorded:
-        document = {service: sorted(each) for service, each in resources.items()}
-        state_file.replace(_path(project), json.dumps(document), durable=False)
+        document = {service: sorted((kind.value, name) for kind, name in each) for service, each in resources.items()}
+        DOCKER_RESOURCES.write(project, document)
 
 
 def delete_record(project: Project) -> None:
@@ -44,7 +42,7 @@ def delete_record(project: Project) -> None:
 
     Call this before resources are removed on purpose.
     """
-    state_file.remove(_path(project))
+    DOCKER_RESOURCES.remove(project)
 
 
 def find_missing(project: Project, containers: Containers, networks: Sequence[str]) -> dict[str, set[Part]]:
@@ -113,18 +111,14 @@ def restore_networks(stack: Stack, services: Mapping[str, Service], networks: Se
                     containers.start(name)
 
 
-def _path(project: Project) -> Path:
-    return project.records / "guard" / "parts.json"
-
-
 def _service_names(project: Project) -> set[str]:
     return {APPLY, *(node.name for node in project.spec.nodes), *project.spec.sidecars}
 
 
 def _read_record(project: Project) -> dict[str, set[Part]]:
     """Return the recorded Docker resources, by service; none if the record is missing or damaged."""
-    with suppress(FileNotFoundError, AttributeError, TypeError, ValueError):  # `haop up` writes it again
-        document = json.loads(_path(project).read_bytes())
+    with suppress(ValueError):  # `haop up` writes it again
+        document = DOCKER_RESOURCES.read(project) or {}
         services = document.keys() & _service_names(project)
         return {service: {Part(Kind(kind), name) for kind, name in document[service]} for service in services}
     return {}

@@ -100,3 +100,9 @@ BUNDLE_VARIABLES = Record(
     secret=True,
     durable=False,
 )
+DOCKER_RESOURCES = Record(
+    "guard/parts.json",
+    dict[str, list[tuple[str, str]]],
+    about="The kind and name of each service's Docker resources, so that `haop status` can name a removed one.",
+    durable=False,
+)
