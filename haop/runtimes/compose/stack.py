@@ -25,7 +25,8 @@ from haop.runtimes.compose import bundle, logs, preflight, state_volume
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
-from haop.system import mirror, state_file
+from haop.state.core.runtimes import CONTAINER_DEFINITION, PROTECTED_DEFINITIONS
+from haop.system import mirror
 from haop.system.waiting import in_background
 
 if TYPE_CHECKING:
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 _SECRETS = PurePosixPath("/run/secrets")
-_KEPT = "guard/kept.json"  # among the records: the definitions of the services, valid while placeholders exist
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
 
 
@@ -199,9 +199,9 @@ class ContainerCreator:
         if self.recreate_protected(name):
             return
         project = self._project
-        is_known = self._definition(name).exists() and not guard_hold.down_since(project)
-        if project.is_applied and not project.edits and is_known:
-            self._create_from(name, json.loads(self._definition(name).read_bytes()))
+        definition = None if guard_hold.down_since(project) else CONTAINER_DEFINITION.named(name).read(project)
+        if project.is_applied and not project.edits and definition:
+            self._create_from(name, definition)
         elif project.uses_folder:
             self._up(name, report=_ignore_progress)
         else:
@@ -221,9 +221,9 @@ class ContainerCreator:
                 services[name] = definitions.of(self._containers, found)
             elif name in known:
                 services[name] = known[name]
-            elif self._definition(name).exists():
-                services[name] = json.loads(self._definition(name).read_bytes())
-        state_file.replace(self._project.records / _KEPT, json.dumps(services), mode=0o600)
+            elif definition := CONTAINER_DEFINITION.named(name).read(self._project):
+                services[name] = definition
+        PROTECTED_DEFINITIONS.write(self._project, services)
         placeholder_containers.start(self._containers, services, [spec.application.endpoint_volume])
 
     def recreate_protected(self, name: str) -> bool:
@@ -237,10 +237,8 @@ class ContainerCreator:
         return True
 
     def _protected_definitions(self) -> dict[str, dict[str, Any]]:
-        path = self._project.records / _KEPT
-        if path.exists() and placeholder_containers.exist(self._containers):
-            return dict(json.loads(path.read_bytes()))
-        return {}
+        stored = PROTECTED_DEFINITIONS.read(self._project)
+        return stored if stored and placeholder_containers.exist(self._containers) else {}
 
     def _create_from(self, name: str, definition: Mapping[str, Any]) -> None:
         """Create a container from a stored definition.
@@ -264,10 +262,10 @@ class ContainerCreator:
 
         It is stored only once, because a drill may disconnect the container later.
         """
-        path, found = self._definition(name), self._containers.inspect(name)
-        stored = json.loads(path.read_bytes()) if path.exists() else {}
+        record, found = CONTAINER_DEFINITION.named(name), self._containers.inspect(name)
+        stored = record.read(self._project) or {}
         if found and (stored.get("id"), stored.get("image")) != (found["Id"], found["Image"]):
-            state_file.replace(path, json.dumps(definitions.of(self._containers, found)), mode=0o600)
+            record.write(self._project, definitions.of(self._containers, found))
 
     def origins(self) -> list[Path]:
         """Return the project folders from which the containers were created, the oldest first.
@@ -279,9 +277,6 @@ class ContainerCreator:
         stored = [json.loads(path.read_bytes()) for path in map(self._definition, names) if path.exists()]
         found += ({"Config": each["config"]} for each in stored)
         return [Path(origin) for each in found if (origin := preflight.origin_of(each))]
-
-    def _definition(self, name: str) -> Path:
-        return self._project.records / "guard" / "containers" / f"{name}.json"
 
     def needs_restart_for_secrets(self, service: Service, found: Mapping[str, Any]) -> bool:
         """Return whether a sidecar that reads its secrets only at its start has got newer ones."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from typing import Any
 
 from haop.model.config.hosts import HostSpec
 from haop.model.hint import Hint
@@ -105,4 +106,16 @@ DOCKER_RESOURCES = Record(
     dict[str, list[tuple[str, str]]],
     about="The kind and name of each service's Docker resources, so that `haop status` can name a removed one.",
     durable=False,
+)
+CONTAINER_DEFINITION = Record(
+    "guard/containers/*.json",
+    dict[str, Any],
+    about="Docker's definition of a container, from which the guard creates a removed one again.",
+    secret=True,
+)
+PROTECTED_DEFINITIONS = Record(
+    "guard/kept.json",
+    dict[str, dict[str, Any]],
+    about="The definitions of the services for which placeholder containers run.",
+    secret=True,
 )
