@@ -11,7 +11,8 @@ from typing import Protocol
 
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
-from haop.project import SALVAGE, STATE, Project, locks, losses
+from haop.project import Project, locks, losses
+from haop.state.core.operations import SALVAGE, SALVAGE_LOCK
 from haop.system import mirror, state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
@@ -62,7 +63,7 @@ def collect(project: Project, store: Store) -> str:
             summary += f"; cannot collect the WAL that only {node.name} had: {error}; it stays beside the node's data"
     if summary:
         total = sum(file.stat().st_size for file in _folder(project).rglob("*") if file.is_file())
-        summary += f"; total size of {STATE}/{SALVAGE}: {total / 2**20:.0f} MB"
+        summary += f"; total size of {SALVAGE.in_project}: {total / 2**20:.0f} MB"
     return summary
 
 
@@ -77,7 +78,7 @@ def collect_in_step(project: Project, store: Store, progress: Progress) -> str:
 @contextmanager
 def _exclusive(project: Project) -> Iterator[None]:
     """A lock: a command and the guard may collect at the same time, and would delete each other's partial copies."""
-    lock = project.records / "collecting"
+    lock = SALVAGE_LOCK.path(project)
     with ExitStack() as opened:
         wait_until(
             lambda: opened.enter_context(locks.locked(project.records.parent, lock, {})),
@@ -93,11 +94,11 @@ def _summary(collected: tuple[Path, DiscardedWal]) -> str:
     if meta.lost:
         return (
             f"; WAL, {meta.from_lsn} to {meta.to_lsn}, is missing: it was damaged when {meta.node} recovered from a "
-            f"crash; its commits are lost; the damaged segments are kept in {STATE}/{SALVAGE}/{path.name}"
+            f"crash; its commits are lost; the damaged segments are kept in {SALVAGE.in_project}/{path.name}"
         )
     return (
         f"; WAL that only {meta.node} had, {meta.from_lsn} to {meta.to_lsn} of timeline {meta.timeline} "
-        f"({meta.bytes / 2**20:.0f} MB), is kept in {STATE}/{SALVAGE}/{path.name}"
+        f"({meta.bytes / 2**20:.0f} MB), is kept in {SALVAGE.in_project}/{path.name}"
     )
 
 
@@ -137,7 +138,7 @@ def _loss(meta: DiscardedWal, folder: Path) -> losses.Loss:
         begin=Lsn.parse(meta.from_lsn).position,
         end=Lsn.parse(meta.to_lsn).position,
         why=f"it was damaged when {meta.node} recovered from a crash",
-        kept=f"{STATE}/{SALVAGE}/{folder.name}",
+        kept=f"{SALVAGE.in_project}/{folder.name}",
     )
 
 
@@ -164,4 +165,4 @@ def _describe(folder: Path, node: str, name: str) -> DiscardedWal:
 
 
 def _folder(project: Project) -> Path:
-    return project.records / SALVAGE
+    return SALVAGE.path(project)

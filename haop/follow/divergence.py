@@ -7,9 +7,10 @@ from haop.follow import jobs
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.postgres import control
-from haop.project import SALVAGE, STATE, Project, losses, pairing
+from haop.project import Project, losses, pairing
 from haop.project.pairing import Divergence, Pairing, Position, Stage
 from haop.runtimes.jobs import values
+from haop.state.core.operations import SALVAGE
 
 
 def successor(project: Project) -> Position | None:
@@ -45,8 +46,8 @@ def keep(cluster: Cluster, own: Pairing, primary: Position) -> Divergence:
         found = max(parts, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
     engine.save_discarded_wal()
     span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
-    for folder in (project.records / SALVAGE).glob(f"{found.node}-{found.timeline}-{span}-*"):
-        found = replace(found, kept=f"{STATE}/{SALVAGE}/{folder.name}")
+    for folder in (SALVAGE.path(project)).glob(f"{found.node}-{found.timeline}-{span}-*"):
+        found = replace(found, kept=f"{SALVAGE.in_project}/{folder.name}")
     if found.is_loss:
         losses.add(project, _loss(found, found.node, own.peer, found.kept))
     pairing.update(project.records, lambda each: replace(each, divergence=found))

@@ -10,8 +10,9 @@ from pathlib import Path
 
 from haop.errors import Refused
 from haop.model.config.table import nearest
-from haop.project import SALVAGE, STATE, Project
+from haop.project import Project
 from haop.project.audit import audited
+from haop.state.core.operations import SALVAGE
 
 # `haop doctor` reports a larger folder. Each rewind leaves a few segments: this is enough for about 64 of them.
 LIMIT = 2**30
@@ -68,7 +69,7 @@ def select_folders(project: Project, names: Collection[str]) -> tuple[DiscardedW
     for name in names:
         if name not in folders:
             hint = "haop salvage list" + nearest(name, folders)
-            raise Refused(f"there is no {name} in {STATE}/{SALVAGE}", hint=hint)
+            raise Refused(f"there is no {name} in {SALVAGE.in_project}", hint=hint)
     return tuple(folders[name] for name in dict.fromkeys(names))
 
 
@@ -111,4 +112,4 @@ def _bytes(folder: Path) -> int:
 
 
 def _root(project: Project) -> Path:
-    return project.records / SALVAGE
+    return SALVAGE.path(project)

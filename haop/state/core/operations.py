@@ -18,3 +18,14 @@ UPGRADE_BEGUN = Record(
     location=Location.PROJECT,
 )
 DRILLS = Entry("drills", about="The results of drills.", kind=Kind.FOLDER, deleted=Deleted.BY_USER, linked=True)
+SALVAGE = Entry(
+    "salvage",
+    about="WAL that a rewind or a rebuild has discarded; see `haop salvage`.",
+    kind=Kind.TREE,
+    deleted=Deleted.BY_USER,
+    secret=True,
+    linked=True,
+)
+SALVAGE_LOCK = Entry(
+    "collecting", about="A command or the guard holds it while it collects discarded WAL from a node.", kind=Kind.LOCK
+)
