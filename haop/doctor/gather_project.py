@@ -17,6 +17,7 @@ from haop.operations import render, salvage
 from haop.project import CONFIG, ENV, STATE, Project, Secrets
 from haop.runtimes.compose import bundle
 from haop.runtimes.local import preflight
+from haop.state.core.operations import EVENTS
 from haop.state.core.runtimes import NODE_FOLDERS
 from haop.system import privileges
 from haop.system.programs import run
@@ -175,7 +176,7 @@ def _git(project: Project) -> GitFacts | Gap:
     try:
         if not project.repository:
             return GitFacts()
-        state = next((p.name for p in sorted(project.state.glob("*")) if p.is_file()), "events.jsonl")
+        state = next((p.name for p in sorted(project.state.glob("*")) if p.is_file()), EVENTS.name)
         files = ("--", ENV, f"{STATE}/{state}")
         tracked = _files(project.root, "--cached", *files)
         return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))

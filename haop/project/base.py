@@ -17,11 +17,12 @@ from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.project import event_log, identity, records
+from haop.project import identity, records
 from haop.project import placement as placements
 from haop.project.credentials import Secrets
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV, STACK, STATE
 from haop.project.placement import Placement
+from haop.state import event_log
 from haop.state.core.configuration import APPLIED, TLS_FOLDER
 from haop.state.core.operations import DRILLS
 

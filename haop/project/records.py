@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from haop.project import event_log, placement
+from haop.project import placement
+from haop.state.core.operations import EVENTS
 from haop.system import state_file
 from haop.system.files import sync_folder
 
@@ -32,9 +33,9 @@ _MIRRORED = (
     DEPARTURE,
 )  # the home's decide; `.haop` keeps a copy, for the loss of the home
 _GATHERING, _GATHERED = "gathering", "gathered"  # in the home: during the move, and once it has the mirrored ones too
-_LINKED = (APPLIED, "drills", event_log.NAME, "guard", "losses", "salvage")
+_LINKED = (APPLIED, "drills", EVENTS.name, "guard", "losses", "salvage")
 _OTHERS = (
-    f"{event_log.NAME}.1", f"{event_log.NAME}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
+    f"{EVENTS.name}.1", f"{EVENTS.name}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
     DATA_VERSION, RETIRED_PASSWORDS, "link", "open.json", "replaced.json", "restoring",
     "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip
@@ -142,7 +143,7 @@ def _set_aside(state: Path) -> None:
 
 def _link(state: Path, home: Path) -> None:
     for name in _LINKED:
-        if name != event_log.NAME:  # programs that follow links fail on one that leads nowhere
+        if name != EVENTS.name:  # programs that follow links fail on one that leads nowhere
             state_file.make_folder(home / name, mode=0o700)
         if not (state / name).is_symlink():
             (state / name).symlink_to(home / name)
@@ -164,7 +165,7 @@ def _move(source: Path, target: Path) -> None:
                 _move(each, target / each.name)
         shutil.rmtree(source)
     elif source.is_file():
-        if source.name == event_log.NAME and target.exists():
+        if source.name == EVENTS.name and target.exists():
             known = {*target.read_bytes().splitlines(keepends=True)}
             with target.open("ab") as trail:
                 trail.writelines(line for line in source.read_bytes().splitlines(keepends=True) if line not in known)

@@ -10,7 +10,9 @@ import pytest
 
 from haop.model.config.spec import ClusterSpec
 from haop.operations import logs
-from haop.project import Project, event_log
+from haop.project import Project
+from haop.state import event_log
+from haop.state.core.operations import EVENTS
 from tests.support import bytes_read
 
 _START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -35,7 +37,7 @@ def test_recent_events_are_read_without_scanning_the_file(tmp_path: Path) -> Non
     project = _project(tmp_path)
     project.state.mkdir()
     count = 50_000
-    with (project.state / event_log.NAME).open("w") as file:
+    with (project.state / EVENTS.name).open("w") as file:
         file.writelines(_line(number, "guard sync" if number % 10 == 0 else "up") for number in range(count))
         file.write('{"at": "2026-')  # a crash cut it short
     before = bytes_read()
@@ -69,7 +71,7 @@ def test_audit_trail_is_bounded_and_retains_failovers(tmp_path: Path, monkeypatc
 def test_interrupted_rotation_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_log, "LIMIT", 1000)
     project = _project(tmp_path)
-    kept, last = (project.state / f"{event_log.NAME}.{number}" for number in (2, 1))
+    kept, last = (project.state / f"{EVENTS.name}.{number}" for number in (2, 1))
     project.state.mkdir()
     for file in (kept, last):  # the important events are already retained; the rotated file was to be replaced next
         file.write_text(_line(1, "failover"))

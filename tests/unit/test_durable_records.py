@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from haop.operations import render
-from haop.project import event_log
 from haop.project.record_file import RecordFile
 from haop.runtimes.local import logs
+from haop.state import event_log
+from haop.state.core.operations import EVENTS
 from haop.system import state_file
 from tests import support
 
@@ -85,7 +86,7 @@ def test_a_new_project_is_durable(folder, flushed, haop):
 
 @pytest.mark.parametrize("rest", [bytes(300), b'{"at": "20', b'{"at": "20' + bytes(300)], ids=len)
 def test_the_first_event_after_a_cut_is_shown(tmp_path, rest):
-    (tmp_path / event_log.NAME).write_bytes(bytes(9) + b'{"at": "2026-01-31T12:00:00+00:00", "action": "one"}\n' + rest)
+    (tmp_path / EVENTS.name).write_bytes(bytes(9) + b'{"at": "2026-01-31T12:00:00+00:00", "action": "one"}\n' + rest)
     event_log.append(tmp_path, event("two"))
     assert [each["action"] for each in event_log.oldest_first(tmp_path)] == ["one", "two"]
     assert [each["action"] for each in event_log.newest_first(tmp_path)] == ["two", "one"]

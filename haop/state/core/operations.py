@@ -29,3 +29,6 @@ SALVAGE = Entry(
 SALVAGE_LOCK = Entry(
     "collecting", about="A command or the guard holds it while it collects discarded WAL from a node.", kind=Kind.LOCK
 )
+EVENTS = Entry("events.jsonl", about="The audit trail; see `haop events`.", deleted=Deleted.BY_USER, linked=True)
+ROTATED_EVENTS = Entry("events.jsonl.1", about="The audit trail before its last rotation.")
+PERMANENT_EVENTS = Entry("events.jsonl.2", about="The older events that explain an incident.", deleted=Deleted.BY_USER)

@@ -14,10 +14,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO, Any
 
+from haop.state.core.operations import EVENTS, PERMANENT_EVENTS, ROTATED_EVENTS
 from haop.system import files
 from haop.system.files import sync_folder
 
-NAME = "events.jsonl"
 LIMIT = 4 * 2**20
 # First words of the actions that are kept for ever; the prefix "guard" does not count.
 KEPT = frozenset({
@@ -28,53 +28,53 @@ KEPT = frozenset({
 Values = dict[str, Any]
 
 
-def append(state: Path, values: Values) -> None:
+def append(records: Path, values: Values) -> None:
     """Append an event durably; rotates the file if it exceeds its limit."""
     line = (json.dumps(values) + "\n").encode()
-    if not state.is_dir():  # not its parents: the project's folder may have been renamed
-        state.mkdir(mode=0o755, exist_ok=True)
-        sync_folder(state.parent)
-    while not _try_append(state, line):
+    if not records.is_dir():  # not its parents: the project's folder may have been renamed
+        records.mkdir(mode=0o755, exist_ok=True)
+        sync_folder(records.parent)
+    while not _try_append(records, line):
         pass
 
 
-def _try_append(state: Path, line: bytes) -> bool:
+def _try_append(records: Path, line: bytes) -> bool:
     """Whether the line is stored; False if two rotations have removed the file since it was opened."""
-    with (state / NAME).open("a+b") as trail:
+    with EVENTS.path(records).open("a+b") as trail:
         size = trail.tell()
         is_truncated = size > 0 and os.pread(trail.fileno(), 1, size - 1) != b"\n"
         trail.write(b"\n" + line if is_truncated else line)
         trail.flush()
         os.fsync(trail.fileno())
         if size == 0:
-            sync_folder(state)
+            sync_folder(records)
         if trail.tell() > LIMIT:
             with suppress(OSError):  # the event is written; a file that is too long is not an error
-                _rotate(state, trail.fileno())
+                _rotate(records, trail.fileno())
         return os.fstat(trail.fileno()).st_nlink > 0
 
 
-def oldest_first(state: Path, since: datetime | None = None) -> Iterator[Values]:
+def oldest_first(records: Path, since: datetime | None = None) -> Iterator[Values]:
     """All events, or those since a time, the oldest first; lines that a crash truncated are skipped."""
     with ExitStack() as stack:
-        for file in reversed(_opened(state, stack)):
+        for file in reversed(_opened(records, stack)):
             file.seek(0 if since is None else files.start(file, lambda line: _is_older(line, since)) or 0)
             yield from (each for line in file if (each := _parsed(line)) and (since is None or each["at"] >= since))
 
 
-def newest_first(state: Path) -> Iterator[Values]:
+def newest_first(records: Path) -> Iterator[Values]:
     """All events, the newest first; read only as far as needed."""
     with ExitStack() as stack:
-        for file in _opened(state, stack):
+        for file in _opened(records, stack):
             yield from (each for line in files.newest_first(file) if (each := _parsed(line)))
 
 
-def _opened(state: Path, stack: ExitStack) -> list[IO[bytes]]:
+def _opened(records: Path, stack: ExitStack) -> list[IO[bytes]]:
     """The files, the newest first; none twice, even if a rotation happens meanwhile."""
     found: dict[int, IO[bytes]] = {}
-    for name in (NAME, f"{NAME}.1", f"{NAME}.2"):
+    for entry in (EVENTS, ROTATED_EVENTS, PERMANENT_EVENTS):
         with suppress(FileNotFoundError):
-            file = stack.enter_context((state / name).open("rb"))
+            file = stack.enter_context(entry.path(records).open("rb"))
             found.setdefault(os.fstat(file.fileno()).st_ino, file)
     return [*found.values()]
 
@@ -92,10 +92,10 @@ def _is_older(line: bytes, since: datetime) -> bool | None:
     return None if values is None else bool(values["at"] < since)
 
 
-def _rotate(state: Path, descriptor: int) -> None:
+def _rotate(records: Path, descriptor: int) -> None:
     """Safe to repeat after a crash: no line is kept twice."""
     fcntl.flock(descriptor, fcntl.LOCK_EX)  # released when the descriptor is closed
-    current, last, kept = state / NAME, state / f"{NAME}.1", state / f"{NAME}.2"
+    current, last, kept = EVENTS.path(records), ROTATED_EVENTS.path(records), PERMANENT_EVENTS.path(records)
     if not os.path.samestat(os.fstat(descriptor), current.stat()):
         return  # another haop has just done it
     with ExitStack() as stack:
@@ -110,9 +110,9 @@ def _rotate(state: Path, descriptor: int) -> None:
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(kept)
-            sync_folder(state)  # before the source of these lines is replaced
+            sync_folder(records)  # before the source of these lines is replaced
         current.replace(last)
-        sync_folder(state)
+        sync_folder(records)
         if source:
             with kept.open("ab") as file:  # lines that another haop wrote to the rotated file meanwhile
                 file.writelines(line for line in source if _is_permanent(line))
