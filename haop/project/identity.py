@@ -10,9 +10,8 @@ from pathlib import Path
 
 from haop.model.config import reading
 from haop.project import pairing, placement, records
-from haop.project.names import CONFIG, ENV, ID_KEY, OWN_FOLDER, STATE
-from haop.state.core.configuration import APPLIED
-from haop.system import state_file
+from haop.project.names import CONFIG, ENV, ID_KEY, STATE
+from haop.state.core.configuration import APPLIED, PROJECT_FOLDER
 
 
 def home_of(root: Path) -> Path | None:
@@ -27,7 +26,7 @@ def home_of(root: Path) -> Path | None:
         folder = folder_of(home)
         if folder == root and (is_peer(home, written) or _may_describe(root, home)):
             return home
-        if folder == root and _is_in_use(named) and _own_folder(home).get("stamp") == stamp(root):
+        if folder == root and _is_in_use(named) and _recorded_stamp(home) == stamp(root):
             return home  # the files of another cluster of this machine were copied over its own
         # A follower of 0.3.0 has not recorded its folder.
         if folder is None and not _is_in_use(named) and is_peer(home, written):
@@ -71,8 +70,8 @@ def name_in(folder: Path) -> str | None:
 
 def folder_of(home: Path) -> Path | None:
     """The cluster's own folder, as its home has recorded it."""
-    path = _own_folder(home).get("path")
-    return Path(path) if isinstance(path, str) else None
+    record = PROJECT_FOLDER.read_if_intact(home)
+    return Path(record.path) if record else None
 
 
 def stamp(folder: Path) -> str | None:
@@ -97,7 +96,7 @@ def release(root: Path) -> None:
     """Before a new project is written: the cluster of a deleted folder with this path must not take it for its own."""
     for home in _homes():
         if folder_of(home) == root.resolve():
-            state_file.remove(home / OWN_FOLDER)
+            PROJECT_FOLDER.remove(home)
 
 
 def _may_describe(root: Path, home: Path) -> bool:
@@ -108,10 +107,9 @@ def _may_describe(root: Path, home: Path) -> bool:
     return has_files and not id_in(root)
 
 
-def _own_folder(home: Path) -> dict[str, object]:
-    with suppress(OSError, ValueError, TypeError):
-        return dict(json.loads((home / OWN_FOLDER).read_bytes()))
-    return {}
+def _recorded_stamp(home: Path) -> str | None:
+    record = PROJECT_FOLDER.read_if_intact(home)
+    return record.stamp if record else None
 
 
 def _homes() -> list[Path]:

@@ -3,7 +3,6 @@
 from haop.state.core.configuration import APPLIED
 
 CONFIG, ENV, STATE, STACK = "haop.toml", ".env", ".haop", "stack"
-OWN_FOLDER = "folder.json"  # among the records: see `haop.project.project_folder`
 CURRENT, NEXT = ".current", ".new"  # see `haop.project.applied`
 APPLIED_CONFIGURATION = f"{APPLIED.name}/project/{CURRENT}"  # among the records
 GUEST_CLIENT = "endpoint/client.sh"  # in STACK

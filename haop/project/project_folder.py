@@ -9,24 +9,15 @@ import json
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
 from haop.errors import BadConfiguration
-from haop.model.hint import Hint
 from haop.project import Project, audit, identity, peek
-from haop.project.names import OWN_FOLDER
-from haop.project.record_file import RecordFile
+from haop.state.core.configuration import PROJECT_FOLDER, ProjectFolder
 from haop.state.core.runtimes import NODE_FOLDERS, PROCESS_FOLDER
 from haop.state.record import Damaged
 from haop.system import pids
-
-
-@dataclass(frozen=True, slots=True)
-class _Record:
-    path: str  # its bytes as UTF-8, because the next command may have another locale
-    stamp: str | None  # see `identity.stamp`
 
 
 def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
@@ -40,7 +31,7 @@ def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
     Raises:
         Damaged: the record cannot be read.
     """
-    record = next(filter(None, (file.read() for file in _files(project))), None)
+    record = next(filter(None, map(PROJECT_FOLDER.read, _record_folders(project))), None)
     for folder in chain(_places(record, project.root) if record else (), origins):
         if _is_same(folder, project.root):
             return project.root
@@ -64,10 +55,12 @@ def take_over(project: Project) -> None:
 
 def remember(project: Project, folder: Path | None) -> None:
     """Record `folder` as the cluster's own; None removes the record."""
-    wanted = _Record(os.fsencode(folder).decode(errors="surrogateescape"), identity.stamp(folder)) if folder else None
-    for file in _files(project):
-        if file.read() != wanted:
-            file.write(wanted)
+    wanted = (
+        ProjectFolder(os.fsencode(folder).decode(errors="surrogateescape"), identity.stamp(folder)) if folder else None
+    )
+    for each in _record_folders(project):
+        if PROJECT_FOLDER.read(each) != wanted:
+            PROJECT_FOLDER.write(each, wanted)
 
 
 def has_same_nodes(project: Project, folder: Path) -> bool:
@@ -78,15 +71,12 @@ def has_same_nodes(project: Project, folder: Path) -> bool:
     return project.home is not None
 
 
-def _files(project: Project) -> list[RecordFile[_Record]]:
-    """The record in the home decides. That in `.haop` is copied with the folder, and so tells a copy with a new ID."""
-    hint = Hint("delete it; then, in the cluster's own folder: haop up", "up")
-    return [
-        RecordFile(folder / OWN_FOLDER, _Record, hint) for folder in dict.fromkeys((project.records, project.state))
-    ]
+def _record_folders(project: Project) -> list[Path]:
+    """Return the folders with the record: the state directory decides, and `.haop` gives away a copy with a new ID."""
+    return [*dict.fromkeys((project.records, project.state))]
 
 
-def _places(record: _Record, root: Path) -> Iterator[Path]:
+def _places(record: ProjectFolder, root: Path) -> Iterator[Path]:
     """The recorded path; then where the folder is if it was moved to `root`, or if one part of its path was renamed."""
     yield (path := Path(os.fsdecode(record.path.encode(errors="surrogateescape"))))
     moved = [root]

@@ -80,3 +80,23 @@ PRIVATE_KEY = Entry(
     deleted=Deleted.BY_USER,
     secret=True,
 )
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectFolder:
+    """The folder from which a cluster was first started, as opposed to copies of that folder."""
+
+    path: str  # its bytes as UTF-8, because the next command may have another locale
+    stamp: str | None  # see `haop.project.identity.stamp`
+
+
+PROJECT_FOLDER = Record(
+    "folder.json",
+    ProjectFolder,
+    about="The cluster's project folder. `.haop` has the record too, so that a copied folder names its original.",
+    deleted=Deleted.WITH_CONFIGURATION,
+    moved=False,
+    repair=Hint("delete it; then, in the cluster's own folder: haop up", "up"),
+    reserved=True,
+    indented=True,
+)
