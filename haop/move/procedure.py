@@ -28,6 +28,7 @@ from haop.project import CONFIG, guard_hold, intent, moved, replacement
 from haop.project.audit import audited
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.state.core.move import Arrival, Departure
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -145,7 +146,7 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
             _engine(new).seal()
         services.stop(new)
         services.begin_offsite_line(new, old)
-        moved.set_departure(new.project, moved.Departure(str(old.project.root), departure.primary, departure.last))
+        moved.set_departure(new.project, Departure(str(old.project.root), departure.primary, departure.last))
     if moved.arrival(old.project):  # it has followed its successor since, and has some of its writes
         _engine(old).take_over(Lsn.parse(departure.last), progress)
     else:
@@ -192,7 +193,7 @@ def _hand_over(
         _stop_edited_copy(new, progress)
     image.keep_settings(old, primary)
     with runtime.reverse_tunnel(endpoint) as reachable:
-        moved.set_arrival(new.project, moved.Arrival(str(old.project.root), reachable.host, reachable.port))
+        moved.set_arrival(new.project, Arrival(str(old.project.root), reachable.host, reachable.port))
         render.write_stack(new, progress, is_urgent=True)  # a cluster that has moved refuses `haop render`
         apply(new, progress, new.engine.services())
         _admit(old, new)
@@ -219,7 +220,7 @@ def _hand_over(
         except HaopError as error:
             hint = "nothing was promoted; remove the cause, then repeat the command"
             raise HaopError(f"the move failed: {error.message}", hint=hint) from error
-        moved.set_departure(old.project, moved.Departure(str(new.project.root), primary, str(last)))
+        moved.set_departure(old.project, Departure(str(new.project.root), primary, str(last)))
 
 
 def _promote(old: Cluster, new: Cluster, last: Lsn, progress: Progress) -> None:

@@ -104,8 +104,6 @@ def stop_order(cluster: Cluster, nodes: Sequence[str], orphans: Sequence[str] = 
 
 def _forget_data(cluster: Cluster) -> None:
     """Remove the records that the next cluster would take for its own. The audit trail and drill reports stay."""
-    moved.set_departure(cluster.project, None)
-    moved.set_arrival(cluster.project, None)
     losses.forget(cluster.project)
     intent.clear(cluster.project)
     replacement.write(cluster.project, None)

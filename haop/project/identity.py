@@ -6,12 +6,25 @@
 import json
 import os
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from haop.model.config import reading
 from haop.project import pairing, placement, records
 from haop.project.names import CONFIG, ENV, ID_KEY, STATE
 from haop.state.core.configuration import APPLIED, PROJECT_FOLDER
+from haop.state.record import Folders
+
+
+@dataclass(frozen=True, slots=True)
+class _Folders:
+    state: Path
+    records: Path
+
+
+def folders_of(root: Path) -> Folders:
+    """Return the folders with the state of a project folder's cluster, without reading its `haop.toml`."""
+    return _Folders(root / STATE, records_of(root))
 
 
 def home_of(root: Path) -> Path | None:

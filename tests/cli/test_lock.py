@@ -16,6 +16,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.operations import status
 from haop.project import guard_hold, intent, locks, moved
+from haop.state.core.move import Arrival
 from tests import support
 from tests.conftest import Haop
 
@@ -203,7 +204,7 @@ def test_operation_is_in_progress_while_its_process_holds_a_lock(shop: Cluster, 
 
 @pytest.mark.quick
 def test_running_move_is_not_called_unfinished(haop: Haop, shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    moved.set_arrival(shop.project, moved.Arrival("/old", "127.0.0.1", 1))
+    moved.set_arrival(shop.project, Arrival("/old", "127.0.0.1", 1))
     assert "complete the move" in haop("-C", "shop", "status").err
     monkeypatch.setattr(f"{__name__}.HOLD_LOCK", HOLD_LOCK.replace('"up"', '"move"'))
     with another_haop(shop.project.root):

@@ -15,6 +15,7 @@ from haop.move.plan import Plan
 from haop.move.request import Outcome
 from haop.move.stage import Stage, stage_of
 from haop.project import intent, load, moved
+from haop.state.core.move import Arrival, Departure
 from tests import support
 from tests.releases import golden
 from tests.releases.tour import keys
@@ -23,11 +24,11 @@ from tests.releases.tour import keys
 def test_the_latest_record_decides_the_stage(folder):
     old, new = (support.make_project(folder / name).project for name in ("old", "new"))
     assert stage_of(old, new) is Stage.NOT_BEGUN
-    moved.set_arrival(new, moved.Arrival(str(old.root), "127.0.0.1", 5432))
+    moved.set_arrival(new, Arrival(str(old.root), "127.0.0.1", 5432))
     assert stage_of(old, new) is Stage.COPYING
     intent.begin(old, "move", "db1")
     assert stage_of(old, new) is Stage.STOPPING
-    moved.set_departure(old, moved.Departure(str(new.root), "db1", "0/3000028"))
+    moved.set_departure(old, Departure(str(new.root), "db1", "0/3000028"))
     assert stage_of(old, new) is Stage.DEPARTED
     intent.clear(old)
     moved.set_arrival(new, None)
@@ -40,8 +41,8 @@ def test_records_follow_a_rename_only_to_the_other_cluster_of_the_move(folder, a
     for project, key in ((old, "ours"), (new, authority)):
         project.authority.mkdir(parents=True, exist_ok=True)
         (project.authority / "ca.key").write_text(key)
-    moved.set_departure(old, moved.Departure(str(new.root), "db1", "0/3000028"))
-    moved.set_arrival(new, moved.Arrival(str(old.root), "127.0.0.1", 5432))
+    moved.set_departure(old, Departure(str(new.root), "db1", "0/3000028"))
+    moved.set_arrival(new, Arrival(str(old.root), "127.0.0.1", 5432))
     after = (folder / "before").rename(folder / "after")
     assert moved.departure(load(after / "old")).to == str(folder / parent / "new")
     assert moved.arrival(load(after / "new")).origin == str(folder / parent / "old")

@@ -28,6 +28,7 @@ from haop.project import (  # fmt: skip
     toml_text,
 )
 from haop.project.pairing import Pairing, Stage
+from haop.state.core.move import Departure
 
 TOML = """[cluster]
 name = "{name}"
@@ -181,7 +182,7 @@ def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, fold
     project_folder.remember(project, None)
     (project.records / "gathered").unlink()
     copy = shutil.copytree(project.root, folder / "copy", symlinks=True)
-    moved.set_departure(project, departure := moved.Departure("/hosts", "db1", "0/1"))
+    moved.set_departure(project, departure := Departure("/hosts", "db1", "0/1"))
     migration.run(load(copy))
     migration.run(project, project.root)
     shutil.rmtree(project.state)

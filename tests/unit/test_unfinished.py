@@ -10,6 +10,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.operations.init import InitOptions, initialise
 from haop.project import intent, load, moved, replacement, unfinished
+from haop.state.core.move import Departure
 from haop.upgrade import record as upgrade
 from haop.upgrade.record import Phase, Programs
 
@@ -64,7 +65,7 @@ STATES = {
     "adoption": begin_adoption,
     "switched adoption": lambda project: begin_adoption(project, moved=True),
     "undo": lambda project: begin_adoption(project, released=True),
-    "move": lambda project: moved.set_departure(project, moved.Departure("/elsewhere", "db1", "0/1")),
+    "move": lambda project: moved.set_departure(project, Departure("/elsewhere", "db1", "0/1")),
     "restore": lambda project: replacement.begin(project, "restore"),
     "switchover": lambda project: intent.begin(project, "switchover", "db1"),
     "drill": lambda project: intent.begin(project, "drill failover", "db1"),
