@@ -40,10 +40,11 @@ from haop.model.service import State
 from haop.operations import placement, status, up
 from haop.operations.apply import apply
 from haop.operations.init import write_project
-from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, identity, load, locks, migration, replacement
+from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, identity, load, locks, migration
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.runtimes.compose.preflight import PullFailed, check_settings
+from haop.state.core import replacement
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals

@@ -18,8 +18,8 @@ from haop.model.hint import Hint
 from haop.operations import status, up
 from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection, query
-from haop.project import replacement
 from haop.project.audit import audited
+from haop.state.core import replacement
 from haop.system.progress import Progress
 
 _KEPT = ("postgres", "template1")

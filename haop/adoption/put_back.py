@@ -13,8 +13,9 @@ from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.operations import down, failover, outage, status, up
 from haop.operations.apply import apply
-from haop.project import losses, replacement
+from haop.project import losses
 from haop.project.audit import audited
+from haop.state.core import replacement
 from haop.system.progress import Progress
 
 

@@ -14,7 +14,8 @@ from haop.docker.containers import ADOPTED, GUEST
 from haop.endpoint import adopted_service
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
-from haop.project import claims, replacement
+from haop.project import claims
+from haop.state.core import replacement
 from haop.system.progress import Progress
 
 

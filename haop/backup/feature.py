@@ -23,8 +23,9 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
-from haop.project import planned_work, replacement
-from haop.project.replacement import Replacement, Task
+from haop.project import planned_work
+from haop.state.core import replacement
+from haop.state.core.replacement import Replacement, Task
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 

@@ -23,8 +23,9 @@ from haop.model.server import Fork
 from haop.model.service import State
 from haop.operations import declared
 from haop.operations.apply import apply
-from haop.project import locks, replacement
+from haop.project import locks
 from haop.project.audit import audited
+from haop.state.core import replacement
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

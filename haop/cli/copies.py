@@ -10,7 +10,8 @@ from haop.backup.config import Archive
 from haop.cli.dialogue import Terminal
 from haop.cluster import Cluster
 from haop.errors import BadConfiguration, Refused
-from haop.project import Project, load, peek, project_folder, replacement
+from haop.project import Project, load, peek, project_folder
+from haop.state.core import replacement
 from haop.state.record import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.

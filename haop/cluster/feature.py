@@ -14,7 +14,7 @@ from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.project import Project, guard_hold
 from haop.project.placement import Placement
-from haop.project.replacement import Replacement, Task
+from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 
 

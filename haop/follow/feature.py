@@ -21,7 +21,7 @@ from haop.model.status import ClusterStatus
 from haop.peer.settings import link_of
 from haop.project import CONFIG, Project, locks, pairing
 from haop.project.pairing import Pairing, Stage
-from haop.project.replacement import Replacement, Task
+from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

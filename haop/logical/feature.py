@@ -16,8 +16,9 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.postgres.connection import connected, query
-from haop.project import Project, peek, replacement
+from haop.project import Project, peek
 from haop.project.audit import record
+from haop.state.core import replacement
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

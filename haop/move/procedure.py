@@ -24,10 +24,11 @@ from haop.operations import outage, render, status, up
 from haop.operations.apply import apply
 from haop.postgres import examine
 from haop.postgres.connection import connected
-from haop.project import CONFIG, guard_hold, intent, moved, replacement
+from haop.project import CONFIG, guard_hold, intent, moved
 from haop.project.audit import audited
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
+from haop.state.core import replacement
 from haop.state.core.move import Arrival, Departure
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

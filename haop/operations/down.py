@@ -10,7 +10,7 @@ from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations import desired_configuration
-from haop.project import Project, guard_hold, intent, losses, moved, pairing, replacement
+from haop.project import Project, guard_hold, intent, losses, moved, pairing
 from haop.project.audit import audited
 from haop.project.pairing import Stage
 from haop.state import declarations
@@ -106,7 +106,6 @@ def _forget_data(cluster: Cluster) -> None:
     """Remove the records that the next cluster would take for its own. The audit trail and drill reports stay."""
     losses.forget(cluster.project)
     intent.clear(cluster.project)
-    replacement.write(cluster.project, None)
     declarations.delete(cluster.project, Deleted.WITH_DATA)
     if not cluster.project.spec.application.volumes:
         declarations.delete(cluster.project, Deleted.WITH_ALL_DATA)

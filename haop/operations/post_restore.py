@@ -15,8 +15,8 @@ from haop.model.health import health
 from haop.model.hint import Hint, commands_of
 from haop.operations import declared, status
 from haop.operations.sidecar_restart import restart_sidecars
-from haop.project import replacement
-from haop.project.replacement import Failure, Replacement, Task
+from haop.state.core import replacement
+from haop.state.core.replacement import Failure, Replacement, Task
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 

@@ -14,8 +14,8 @@ from haop.model.settings import Restarts
 from haop.operations import declared, outage, restart, sizing, status, switchover, up_steps
 from haop.operations.sidecar_restart import restart_sidecars
 from haop.operations.up_steps import Consent, follow_changes, refuse, require_unedited_stack
-from haop.project import replacement
-from haop.project.replacement import Task
+from haop.state.core import replacement
+from haop.state.core.replacement import Task
 from haop.system.progress import Progress
 
 __all__ = ["Consent", "follow_changes", "refuse", "require_startable", "require_unedited_stack", "up"]

@@ -18,10 +18,11 @@ from haop.model.settings import Restarts
 from haop.operations import declared, placement, post_restore, render, sizing, status
 from haop.operations.apply import apply, confirm
 from haop.operations.sidecar_restart import restart_sidecars
-from haop.project import claims, guard_hold, intent, replacement
+from haop.project import claims, guard_hold, intent
 from haop.project.audit import AuditOutcome, audited
 from haop.project.placement import NotPlaced
-from haop.project.replacement import Replacement, Task
+from haop.state.core import replacement
+from haop.state.core.replacement import Replacement, Task
 from haop.system.alongside import alongside
 from haop.system.progress import Progress
 

@@ -11,7 +11,8 @@ from haop.errors import Refused
 from haop.features import modules
 from haop.model.finding import Finding, Severity
 from haop.model.hint import OnlyUp, commands_of, only_up
-from haop.project import Project, intent, locks, moved, replacement
+from haop.project import Project, intent, locks, moved
+from haop.state.core import replacement
 from haop.state.record import Damaged
 
 ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
-from haop.project.replacement import Replacement, Task
+from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.upgrade import databases, record
 from haop.upgrade.record import Phase

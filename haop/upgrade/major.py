@@ -21,8 +21,9 @@ from haop.model.service import Endpoint, State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
 from haop.postgres import replication
-from haop.project import Project, data_version, guard_hold, replacement
+from haop.project import Project, data_version, guard_hold
 from haop.project.audit import audited
+from haop.state.core import replacement
 from haop.state.core.operations import TRENDS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress

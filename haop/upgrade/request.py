@@ -7,7 +7,8 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import only_up
 from haop.operations.status import Assessment
-from haop.project import load, replacement
+from haop.project import load
+from haop.state.core import replacement
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.upgrade import configuration, major, minor, record, rehearsal

@@ -9,7 +9,8 @@ import typer
 from haop.cli.app import app
 from haop.cli.copies import DESTRUCTIVE, require_own_folder
 from haop.cluster import Cluster
-from haop.project import applied, audit, load, project_folder, replacement
+from haop.project import applied, audit, load, project_folder
+from haop.state.core import replacement
 from tests import support
 from tests.backup.support import with_repository
 from tests.copies import assert_refused, copy_of

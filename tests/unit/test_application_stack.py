@@ -8,8 +8,9 @@ import pytest
 from haop.cluster import adopted_volume
 from haop.guard import application_stack
 from haop.model.service import ServiceState, State
-from haop.project import load, pairing, replacement
+from haop.project import load, pairing
 from haop.project.pairing import Pairing, Stage
+from haop.state.core import replacement
 from haop.system import state_file
 from tests import support
 

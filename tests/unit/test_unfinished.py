@@ -9,7 +9,8 @@ from haop.application import adoption_record
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.operations.init import InitOptions, initialise
-from haop.project import intent, load, moved, replacement, unfinished
+from haop.project import intent, load, moved, unfinished
+from haop.state.core import replacement
 from haop.state.core.move import Departure
 from haop.upgrade import record as upgrade
 from haop.upgrade.record import Phase, Programs

@@ -5,9 +5,10 @@ from contextlib import suppress
 
 from haop.errors import HostUnreachable
 from haop.model.part import Kind, Part
-from haop.project import Project, guard_hold, replacement
+from haop.project import Project, guard_hold
 from haop.runtimes.hosts import deployment
 from haop.runtimes.hosts.stack import HostStack, on_each
+from haop.state.core import replacement
 
 
 def find_missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[Part]]:

@@ -9,10 +9,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from haop.model.hint import Hint
-from haop.project import Project
-from haop.project.record_file import RecordFile
+from haop.state.record import Deleted, Folders, Record
 
-FILE = "replaced.json"
 ADOPT = "adopt"  # the only command whose backups have no history
 MOVE_BACK = "move --back"  # the only command that starts older data as they are
 
@@ -68,8 +66,21 @@ class Replacement:
         return bool({*self.tasks} - {*self.failures} - waiting)
 
 
+REPLACEMENT = Record(
+    "replaced.json",
+    Replacement,
+    about="The post-restore tasks that are left after a command has replaced the data.",
+    deleted=Deleted.WITH_DATA,
+    repair=Hint(
+        "delete it, then: haop up; haop backup --full; and check your subscriptions, which may be disabled", "up"
+    ),
+    reserved=True,
+    indented=True,
+)
+
+
 def begin(
-    project: Project, by: str, *, are_older: bool = False, is_other_cluster: bool = False, statistics: bool = False
+    project: Folders, by: str, *, are_older: bool = False, is_other_cluster: bool = False, statistics: bool = False
 ) -> None:
     """Record the replacement, before any server starts on the data. What an earlier one has left stays to do."""
     earlier = read(project) or Replacement(by=by, tasks=())
@@ -86,23 +97,16 @@ def begin(
     write(project, record)
 
 
-def read(project: Project) -> Replacement | None:
-    return _file(project).read()
+def read(project: Folders) -> Replacement | None:
+    return REPLACEMENT.read(project)
 
 
-def pending(project: Project) -> Replacement | None:
+def pending(project: Folders) -> Replacement | None:
     """The record, if a task is left."""
     record = read(project)
     return record if record and record.tasks else None
 
 
-def write(project: Project, record: Replacement | None) -> None:
+def write(project: Folders, record: Replacement | None) -> None:
     """The file is removed once nothing is left to do or to report."""
-    _file(project).write(record if record and (record.tasks or record.subscriptions) else None)
-
-
-def _file(project: Project) -> RecordFile[Replacement]:
-    hint = Hint(
-        "delete it, then: haop up; haop backup --full; and check your subscriptions, which may be disabled", "up"
-    )
-    return RecordFile(project.records / FILE, Replacement, hint)
+    REPLACEMENT.write(project, record if record and (record.tasks or record.subscriptions) else None)
