@@ -13,7 +13,7 @@ from haop.features import modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.project import Project, guard_hold
-from haop.project.placement import Placement
+from haop.state.core.configuration import Placement
 from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 

@@ -13,7 +13,8 @@ from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
 from haop.project import guard_hold
-from haop.project.placement import NotPlaced, Placement
+from haop.project.placement import NotPlaced
+from haop.state.core.configuration import Placement
 from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress

@@ -9,8 +9,8 @@ from haop.cluster.feature import features
 from haop.errors import Refused
 from haop.model.config.deployment import COMPOSE
 from haop.project import Project, loading, placement
-from haop.project.placement import Placement
 from haop.runtimes.compose import machine
+from haop.state.core.configuration import PLACEMENT, Placement
 from haop.system.progress import Progress
 
 
@@ -33,7 +33,7 @@ def kept_on_error(project: Project) -> Iterator[None]:
         is_refused = isinstance(error, Refused) and placement.read(project.records) == with_other_driver
         if is_refused or (before.no_home and project.records == project.state):
             with suppress(OSError):
-                placement.write(project.records, before)
+                PLACEMENT.write(project.records, before)
         raise
 
 
@@ -51,8 +51,8 @@ def for_render(cluster: Cluster) -> Cluster:
 def adopt(cluster: Cluster, chosen: Placement) -> Cluster:
     """Store a placement; returns the cluster with it."""
     project = cluster.project
-    if chosen != placement.read(project.records) or not (project.records / placement.FILE).exists():
-        placement.write(project.records, chosen)
+    if chosen != placement.read(project.records) or not PLACEMENT.exists(project):
+        PLACEMENT.write(project.records, chosen)
     if chosen == project.placement:
         return cluster
     return Cluster.of(loading.evaluated(replace(project, placement=chosen)))

@@ -13,9 +13,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeAlias
 
-from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, placement, project_folder, records
+from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, project_folder, records
 from haop.state import declarations
-from haop.state.core.configuration import PRIVATE_KEY, STAGED_CONFIGURATION, STAGED_ENV, TLS_FOLDER
+from haop.state.core.configuration import PLACEMENT, PRIVATE_KEY, STAGED_CONFIGURATION, STAGED_ENV, TLS_FOLDER
 from haop.state.record import Deleted
 from haop.system import package, state_file
 from haop.system.files import sync_folder
@@ -41,7 +41,7 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
         files[f"{STATE}/{records.ADOPTION}"] = adoption.read_bytes()
     files |= {f"{TLS}/{path.name}": path.read_bytes() for each in ("*.crt", "*.key") for path in project.tls.glob(each)}
     files |= {name: project.text(name).encode() for name in (CONFIG, ENV)}
-    files[placement.FILE] = placement.encoded(project.placement)
+    files[PLACEMENT.name] = PLACEMENT.encode(project.placement)
     if project.spec.guard_is_service:  # so that it restarts with a newer haop
         files[PACKAGE] = package.digest().encode()
     if STAGED_CONFIGURATION.read_if_intact(project) != (texts := _as_texts(files)):
@@ -97,7 +97,7 @@ def restore(root: Path, files: Files, *, only: str = "") -> list[str]:
 
     `haop.toml` and `ca.crt` come last, so that an interrupted call can be repeated.
     """
-    names = [name for name in files if name.startswith(only) and name not in {placement.FILE, PACKAGE}]
+    names = [name for name in files if name.startswith(only) and name not in {PLACEMENT.name, PACKAGE}]
     missing = sorted((name for name in names if not (root / name).exists()), key=lambda n: (n == CONFIG, "ca.crt" in n))
     for name in missing:
         is_secret = name == ENV or (name.startswith(STATE) and not name.endswith(".crt"))

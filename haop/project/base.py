@@ -21,9 +21,8 @@ from haop.project import identity, records
 from haop.project import placement as placements
 from haop.project.credentials import Secrets
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV, STACK, STATE
-from haop.project.placement import Placement
 from haop.state import event_log
-from haop.state.core.configuration import APPLIED, TLS_FOLDER
+from haop.state.core.configuration import APPLIED, TLS_FOLDER, Placement
 from haop.state.core.operations import DRILLS
 
 _DEFAULT_PLACEMENT = Placement()

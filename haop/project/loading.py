@@ -17,7 +17,8 @@ from haop.project import command_only_keys, identity, location, pairing
 from haop.project import placement as placements
 from haop.project.base import Edit, Project
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV
-from haop.project.placement import Placement
+from haop.state import legacy
+from haop.state.core.configuration import PLACEMENT, Placement
 
 
 def load(start: Path) -> Project:
@@ -164,7 +165,9 @@ def _of_folder(root: Path, *edits: Edit) -> Project:
         if former and former != project.spec.name:
             raise former_name(former, project.spec.name)
     if project.spec.deployment is COMPOSE:
-        project = replace(project, placement=placements.read(project.record_path(placements.FILE).parent))
+        project = replace(
+            project, placement=placements.read(legacy.folder_with(PLACEMENT.name, project.state, project.records))
+        )
     return evaluated(project)
 
 

@@ -4,31 +4,17 @@ By default the records are in the cluster's home, `/var/lib/haop/CLUSTER_ID`, an
 reasons say why not.
 """
 
-import json
 import os
 import re
-from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from haop.errors import HaopError
 from haop.model.hint import Hint
-from haop.system import state_file
+from haop.state.core.configuration import CLUSTER_NAME, PLACEMENT, Placement
 
 HOMES = Path("/var/lib/haop")
-DEFAULT_SOCKET = "/var/run/docker.sock"
-FILE = "placement.json"
 _NOT_MOVED = "haop up has not yet moved the guard's records"
 _TRACES_OF_A_START = ("guard/lock", "guard/last", "secrets/superuser_password")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Placement:
-    """The differences between this machine and the default."""
-
-    socket: str = DEFAULT_SOCKET  # of Docker
-    is_cgroupfs: bool = False  # Docker's cgroup driver; the default is systemd
-    no_home: str | None = None  # why the records stay in `.haop`
-    no_service: str | None = None  # why the guard is a process of the host; never None without a home
 
 
 class NotPlaced(HaopError):
@@ -50,30 +36,18 @@ def home_of(cluster_id: str) -> Path | None:
 
 def name_of(home: Path) -> str | None:
     """The name of the cluster that has this home; None if there is none."""
-    try:
-        return (home / "name").read_text(encoding="utf-8").strip() or None
-    except OSError:
-        return None
+    return (CLUSTER_NAME.read_if_intact(home) or "").strip() or None
 
 
 def read(folder: Path) -> Placement:
     """The placement that is stored in a folder. A cluster that an earlier release has started has none, and no home."""
-    try:
-        return Placement(**json.loads((folder / FILE).read_bytes()))
-    except (OSError, ValueError, TypeError):
-        if folder.parent != HOMES and has_run(folder):
-            return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED)
-        return Placement()
+    if stored := PLACEMENT.read_if_intact(folder):
+        return stored
+    if folder.parent != HOMES and has_run(folder):
+        return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED)
+    return Placement()
 
 
 def has_run(records: Path) -> bool:
     """Whether these records are of a cluster that was started once."""
     return any(os.path.exists(records / name) for name in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises
-
-
-def encoded(placement: Placement) -> bytes:
-    return json.dumps(asdict(placement)).encode()
-
-
-def write(folder: Path, placement: Placement) -> None:
-    state_file.replace(folder / FILE, encoded(placement))

@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from haop.project import placement
+from haop.state.core.configuration import PLACEMENT
 from haop.state.core.operations import EVENTS
 from haop.system import state_file
 from haop.system.files import sync_folder
@@ -35,7 +36,7 @@ _MIRRORED = (
 _GATHERING, _GATHERED = "gathering", "gathered"  # in the home: during the move, and once it has the mirrored ones too
 _LINKED = (APPLIED, "drills", EVENTS.name, "guard", "losses", "salvage")
 _OTHERS = (
-    f"{EVENTS.name}.1", f"{EVENTS.name}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, placement.FILE,
+    f"{EVENTS.name}.1", f"{EVENTS.name}.2", AGREED_PASSWORDS, HELD_PASSWORDS, KNOWN_PASSWORD, PLACEMENT.name,
     DATA_VERSION, RETIRED_PASSWORDS, "link", "open.json", "replaced.json", "restoring",
     "trends.json", "upgrade.json", "upgrade-minor.json",
 )  # fmt: skip

@@ -9,6 +9,7 @@ import pytest
 
 from haop.project import applied, locks, placement, records
 from haop.runtimes.compose import machine
+from haop.state.core.configuration import PLACEMENT, Placement
 
 USUAL = {"KernelVersion": platform.release(), "DockerRootDir": "/var/lib/docker", "Components": [{"Name": "Engine"}]}
 
@@ -56,12 +57,12 @@ def test_records_move_to_the_home_and_back_without_a_loss(tmp_path, monkeypatch)
 
 
 def test_a_cluster_that_an_earlier_release_has_started_has_no_home_until_haop_up(tmp_path):
-    assert placement.read(tmp_path) == placement.Placement()
+    assert placement.read(tmp_path) == Placement()
     (tmp_path / "secrets").mkdir()
     (tmp_path / "secrets" / "superuser_password").touch()
     assert "haop up" in placement.read(tmp_path).no_home
-    placement.write(tmp_path, placement.Placement())
-    assert placement.read(tmp_path) == placement.Placement()
+    PLACEMENT.write(tmp_path, Placement())
+    assert placement.read(tmp_path) == Placement()
 
 
 def test_a_part_of_the_applied_copy_changes_with_one_link(tmp_path):

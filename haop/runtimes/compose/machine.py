@@ -10,7 +10,7 @@ from typing import Any
 
 from haop.errors import HaopError
 from haop.project import Project
-from haop.project.placement import DEFAULT_SOCKET, Placement
+from haop.state.core.configuration import DEFAULT_SOCKET, Placement
 
 
 def examine(project: Project) -> Placement:

@@ -19,12 +19,13 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Service
 from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.audit import record
-from haop.project.placement import HOMES, NotPlaced, Placement
+from haop.project.placement import HOMES, NotPlaced
 from haop.runtimes.base import Step
 from haop.runtimes.compose import bundle, logs, preflight, state_volume
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
+from haop.state.core.configuration import Placement
 from haop.state.core.runtimes import CONTAINER_DEFINITION, PROTECTED_DEFINITIONS
 from haop.system import mirror
 from haop.system.waiting import in_background

@@ -100,3 +100,28 @@ PROJECT_FOLDER = Record(
     reserved=True,
     indented=True,
 )
+DEFAULT_SOCKET = "/var/run/docker.sock"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Placement:
+    """The differences between this machine and the default."""
+
+    socket: str = DEFAULT_SOCKET  # of Docker
+    is_cgroupfs: bool = False  # Docker's cgroup driver; the default is systemd
+    no_home: str | None = None  # why the records stay in `.haop`
+    no_service: str | None = None  # why the guard is a process of the host; never None without a home
+
+
+PLACEMENT = Record(
+    "placement.json",
+    Placement,
+    about="On Compose: Docker's socket, and why this machine has no state directory or no guard service.",
+)
+CLUSTER_NAME = Record(
+    "name",
+    str,
+    about="The name of the cluster to which the state directory belongs.",
+    deleted=Deleted.WITH_CONFIGURATION,
+    moved=False,
+)

@@ -1,4 +1,4 @@
-"""The records of `haop move`. The core refuses to start a cluster that has moved, and lets an arriving one replicate."""
+"""The records of `haop move`. The core starts no cluster that has moved, and lets an arriving one replicate."""
 
 from dataclasses import dataclass
 
