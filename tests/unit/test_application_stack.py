@@ -7,11 +7,11 @@ import pytest
 
 from haop.cluster import adopted_volume
 from haop.guard import application_stack
+from haop.guard.records import STOPPED_WITH_STACK
 from haop.model.service import ServiceState, State
 from haop.project import load, pairing
 from haop.project.pairing import Pairing, Stage
 from haop.state.core import replacement
-from haop.system import state_file
 from tests import support
 
 
@@ -37,7 +37,7 @@ def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(
     )
     monkeypatch.setattr(application_stack, "_runs_since", lambda *_: True)
     monkeypatch.setattr(adopted_volume, "require_own_files", lambda _: None)
-    state_file.replace(application_stack._record(project), "2026-01-31T12:00:00+00:00")
+    STOPPED_WITH_STACK.write(project, "2026-01-31T12:00:00+00:00")
     pairing.write(project.records, Pairing(stage=stage, peer="second"))
     if is_replaced:
         replacement.begin(project, "upgrade", is_other_cluster=True)

@@ -1,6 +1,5 @@
 """Creates and recreates the containers of `stack/compose.yaml`, and applies their files."""
 
-import json
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
@@ -275,7 +274,7 @@ class ContainerCreator:
         """
         names = [*(node.name for node in self._spec.nodes), APPLY]
         found = sorted(filter(None, map(self._containers.inspect, names)), key=lambda each: each["Created"])
-        stored = [json.loads(path.read_bytes()) for path in map(self._definition, names) if path.exists()]
+        stored = filter(None, (CONTAINER_DEFINITION.named(name).read(self._project) for name in names))
         found += ({"Config": each["config"]} for each in stored)
         return [Path(origin) for each in found if (origin := preflight.origin_of(each))]
 
