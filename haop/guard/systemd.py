@@ -42,10 +42,10 @@ def text(project: Project) -> str:
     process.require_guard(project)
     if not str(project.root).isprintable():
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
-    from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
+    from haop.project import rendering, template_values  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
     owner, variables = privileges.owner(project.root), _variables(project)
-    values = {
+    values: template_values.GuardUnit = {
         "mark": _mark(project),
         "cluster": project.spec.name,
         "container": project.spec.deployment.in_containers,

@@ -1,4 +1,7 @@
-"""Renders templates with a specification. Writes no files; an undefined name in a template is an error."""
+"""Renders the templates of a cluster as text, and writes no files.
+
+`template_values.py` declares the variables of the files of `stack/`. An undefined name in a template is an error.
+"""
 
 import hashlib
 import json
@@ -19,7 +22,7 @@ from haop.model.service import Endpoint, Kind, Service
 from haop.model.settings import quorum
 from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
-from haop.project import Project
+from haop.project import Project, template_values
 from haop.project.names import GUEST_CLIENT
 from haop.project.placement import HOMES
 from haop.system.files import shipped
@@ -47,49 +50,15 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         endpoints: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
-    sidecars = spec.all_sidecars.values()
-    sidecar_files = dict.fromkeys(template for sidecar in sidecars for template in sidecar.templates)
-    names = [
-        "node.sh",
-        "pg_hba.conf",
-        "postgresql.conf",
-        *sidecar_files,
-        *(["adopted.sh"] if spec.application.volumes else []),
-    ]
-    # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
-    strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
-    version = VERSIONS[spec.postgres]
-    values = {
-        "cluster": spec.name,
-        "postgres": spec.postgres,
-        "version": version,
-        "nodes": [{"name": name, "host": endpoint.host, "port": endpoint.port} for name, endpoint in endpoints.items()],
-        "most_nodes": NODES_AT_MOST,
-        "locale": locale(spec.postgres),
-        "networks": networks,
-        "host": "hostssl" if spec.require_tls or spec.hosts else "host",
-        "parameters": spec.parameters,
-        "sizing": {name: value for name, value in spec.sizing.items() if name not in spec.parameters},
-        "copies_slots": spec.copies_slots,
-        "archive_slot": settings.ARCHIVE if spec.has_archive else "",
-        "link": LINK_ADDRESS.host if spec.has_link else "",
-        "advances_archive_slot": spec.advances_archive_slot,
-        "summarises": spec.has_archive and version.incremental_backups,
-        **{key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()},
-        "container": spec.deployment.in_containers,
-        "patroni": bool(spec.hosts),
-        "strict": strict if spec.sync_strict else "",
-        "linux": spec.deployment.in_containers or sys.platform == "linux",
-        "image": node_image(spec),
-        "mount": layout(spec.postgres).mount,
-        "data": layout(spec.postgres, adopted=True).data,
-        "adopted": list(spec.application.volumes),
-        "adopted_service": spec.application.service or "",
-        "session": settings.options(settings.session_settings(spec.postgres)),
-        "log_bytes": spec.local.log_bytes,
-        "log_files": spec.local.log_files,
+    own = {key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()}
+    sidecar_files = dict.fromkeys(name for sidecar in spec.all_sidecars.values() for name in sidecar.templates)
+    return {
+        "node.sh": _render("node.sh", _node_script_values(spec, endpoints)),
+        "pg_hba.conf": _render("pg_hba.conf", _pg_hba_values(spec, networks)),
+        "postgresql.conf": _render("postgresql.conf", _postgresql_conf_values(spec)),
+        **_render_all(sidecar_files, {**_script_values(spec), **own}),
+        **_render_all(["adopted.sh"] if spec.application.volumes else [], _adopted_script_values(spec)),
     }
-    return _rendered(names, values)
 
 
 def compose(
@@ -108,47 +77,42 @@ def compose(
     """
     spec, nodes = project.spec, [service for service in services.values() if service.kind is Kind.NODE]
     shared = dict(set.intersection(*(set(node.environment.items()) for node in nodes)))
-    values = {
-        "cluster": spec.name,
-        "compose": spec.compose,
-        "shared_environment": {name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
-        "node": nodes[0],
-        "homes": HOMES,
-        "home": None if project.placement.no_home else project.home,
-        "socket": project.placement.socket,
-        "own_cgroup": project.placement.is_cgroupfs,
-        "services": [service for service in services.values() if not service.is_guest],
-        "guest": next((service for service in services.values() if service.is_guest), None),
-        "endpoint_volume": spec.application.endpoint_volume,
-        "places": endpoints,
-        "session": settings.options(settings.session_settings(spec.postgres)),
-        "database": spec.database,
-        "owner": spec.owner,
-        "roles": spec.roles,
-        "databases": spec.all_databases,
-        "own_parameters": sorted(OWN_PARAMETERS),
-        "confirming": quorum(node.name for node in spec.nodes[1:]) if spec.durability is Durability.SYNC else "",
-        "patroni": False,
-    }
-    names = ["compose.yaml", "apply.sh", "health.sh", "init_scripts.sh", "new_cluster.sh"]
-    names += [GUEST_CLIENT] if spec.application.shares_machine else ()
+    values = template_values.ComposeFile(
+        cluster=spec.name,
+        compose=spec.compose,
+        shared_environment={name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
+        node=nodes[0],
+        homes=HOMES,
+        home=None if project.placement.no_home else project.home,
+        socket=project.placement.socket,
+        own_cgroup=project.placement.is_cgroupfs,
+        services=[service for service in services.values() if not service.is_guest],
+        guest=next((service for service in services.values() if service.is_guest), None),
+        endpoint_volume=spec.application.endpoint_volume,
+        places=endpoints,
+    )
     copies = {name: path for service in services.values() for name, path in service.files.items()}
     texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
-    files = _rendered(names, values)
-    return {**{name: _signed(text) if name.endswith(".yaml") else text for name, text in files.items()}, **texts}
+    return {
+        "compose.yaml": _with_checksum(_render("compose.yaml", values)),
+        **_render_all(["apply.sh", "health.sh", "init_scripts.sh"], _script_values(spec)),
+        "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec)),
+        **(guest() if spec.application.shares_machine else {}),
+        **texts,
+    }
 
 
 def guest() -> dict[str, str]:
     """The file of `stack/` that only the endpoint in an application's Compose project needs."""
-    return _rendered([GUEST_CLIENT], {})
+    return _render_all([GUEST_CLIENT], {})
 
 
 def is_unedited(text: str) -> bool:
     """Whether a file has the checksum with which haop rendered it, perhaps for another machine."""
-    return text == _signed(text.rpartition(_CHECKSUM)[0])
+    return text == _with_checksum(text.rpartition(_CHECKSUM)[0])
 
 
-def _signed(text: str) -> str:
+def _with_checksum(text: str) -> str:
     return f"{text}{_CHECKSUM}{hashlib.sha256(text.encode()).hexdigest()[:16]}\n"
 
 
@@ -159,11 +123,17 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
         spec: the cluster as `haop.toml` declares it.
         by_host: the services of each host.
     """
-    template, files = _environment().get_template("hosts/host.yaml.j2"), {}
+    files = {}
     for host, services in by_host.items():
-        values = {"cluster": spec.name, "host": host, "compose": spec.compose, "services": list(services.values())}
-        values |= {"mount": layout(spec.postgres).mount, "image": node_image(spec)}
-        files[f"{host}.yaml"] = template.render(values)
+        values = template_values.HostFile(
+            cluster=spec.name,
+            host=host,
+            compose=spec.compose,
+            services=list(services.values()),
+            mount=layout(spec.postgres).mount,
+            image=node_image(spec),
+        )
+        files[f"{host}.yaml"] = _render("hosts/host.yaml", values)
         for service in services.values():
             files |= {name: path.read_text(encoding="utf-8") for name, path in service.files.items()}
     return files
@@ -177,19 +147,12 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
         shared: the settings that Patroni manages.
         more: the values of `initdb.sh`.
     """
-    values = {
-        "cluster": spec.name,
-        "database": spec.database,
-        "owner": spec.owner,
-        "roles": spec.roles,
-        "databases": spec.all_databases,
-        "confirming": "",
-        "patroni": True,
-        "session": settings.options(settings.session_settings(spec.postgres)),
-        "own_parameters": sorted({*OWN_PARAMETERS, *shared}),
+    return {
+        "initdb.sh": _render("initdb.sh", {"cluster": spec.name, **more}),
+        "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec, shared)),
+        "init_scripts.sh": _render("init_scripts.sh", _script_values(spec)),
+        "roles.sql": _ROLES.read_text(encoding="utf-8"),
     }
-    files = _rendered(["initdb.sh", "new_cluster.sh", "init_scripts.sh"], {**values, **more})
-    return {**files, "roles.sql": _ROLES.read_text(encoding="utf-8")}
 
 
 def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]:
@@ -241,27 +204,27 @@ def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]
 
 def script(name: str, spec: ClusterSpec) -> str:
     """A script that haop runs itself, and that is not in `stack/`."""
-    return _rendered([name], {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})[name]
+    return _render(name, {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})
 
 
-def unit(values: Mapping[str, object]) -> str:
+def unit(values: template_values.GuardUnit) -> str:
     """A systemd unit that runs the guard."""
-    return _rendered(["guard.service"], values)["guard.service"]
+    return _render("guard.service", values)
 
 
-def tunnel(values: Mapping[str, object]) -> str:
+def tunnel(values: template_values.Tunnel) -> str:
     """HAProxy's configuration for the tunnel of a host."""
-    return _rendered(["tunnel.cfg"], values)["tunnel.cfg"]
+    return _render("tunnel.cfg", values)
 
 
 def override(values: Mapping[str, object]) -> str:
     """The lines for an application's Compose project that make the endpoint its database service."""
-    return _rendered(["endpoint/override.yaml"], values)["endpoint/override.yaml"]
+    return _render("endpoint/override.yaml", values)
 
 
-def manifest(values: Mapping[str, object]) -> str:
+def manifest(values: template_values.CnpgManifest) -> str:
     """A CloudNativePG `Cluster` manifest."""
-    return _rendered(["cnpg.yaml"], values)["cnpg.yaml"]
+    return _render("cnpg.yaml", values)
 
 
 def page(name: str, values: Mapping[str, object]) -> str:
@@ -269,9 +232,94 @@ def page(name: str, values: Mapping[str, object]) -> str:
     return _environment(escaping=True).get_template(f"{name}.j2").render(values)
 
 
-def _rendered(names: Sequence[str], values: Mapping[str, object]) -> dict[str, str]:
-    environment = _environment()
-    return {name: environment.get_template(f"{name}.j2").render(values) for name in names}
+def _script_values(spec: ClusterSpec) -> template_values.Script:
+    return template_values.Script(
+        cluster=spec.name,
+        postgres=spec.postgres,
+        version=VERSIONS[spec.postgres],
+        container=spec.deployment.in_containers,
+        patroni=bool(spec.hosts),
+        image=node_image(spec),
+        session=settings.options(settings.session_settings(spec.postgres)),
+        advances_archive_slot=spec.advances_archive_slot,
+    )
+
+
+def _node_script_values(spec: ClusterSpec, endpoints: Mapping[str, Endpoint]) -> template_values.NodeScript:
+    return template_values.NodeScript(
+        **_script_values(spec),
+        nodes=[{"name": name, "host": endpoint.host, "port": endpoint.port} for name, endpoint in endpoints.items()],
+        linux=_runs_on_linux(spec),
+        locale=locale(spec.postgres),
+        mount=layout(spec.postgres).mount,
+        adopted=list(spec.application.volumes),
+        archive_slot=settings.ARCHIVE if spec.has_archive else "",
+        link=LINK_ADDRESS.host if spec.has_link else "",
+        log_bytes=spec.local.log_bytes,
+        log_files=spec.local.log_files,
+    )
+
+
+def _adopted_script_values(spec: ClusterSpec) -> template_values.AdoptedScript:
+    return template_values.AdoptedScript(
+        **_script_values(spec),
+        adopted_service=spec.application.service or "",
+        mount=layout(spec.postgres).mount,
+        data=layout(spec.postgres, adopted=True).data,
+        parameters=spec.parameters,
+    )
+
+
+def _pg_hba_values(spec: ClusterSpec, networks: Sequence[str]) -> template_values.PgHba:
+    return template_values.PgHba(
+        cluster=spec.name,
+        host="hostssl" if spec.require_tls or spec.hosts else "host",
+        networks=networks,
+        patroni=bool(spec.hosts),
+    )
+
+
+def _postgresql_conf_values(spec: ClusterSpec) -> template_values.PostgresqlConf:
+    # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
+    strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
+    return template_values.PostgresqlConf(
+        cluster=spec.name,
+        container=spec.deployment.in_containers,
+        linux=_runs_on_linux(spec),
+        most_nodes=NODES_AT_MOST,
+        parameters=spec.parameters,
+        sizing={name: value for name, value in spec.sizing.items() if name not in spec.parameters},
+        copies_slots=spec.copies_slots,
+        summarises=spec.has_archive and VERSIONS[spec.postgres].incremental_backups,
+        strict=strict if spec.sync_strict else "",
+    )
+
+
+def _new_cluster_values(spec: ClusterSpec, managed_by_patroni: Iterable[str] = ()) -> template_values.NewCluster:
+    names_standbys = spec.durability is Durability.SYNC and not spec.hosts  # Patroni chooses them itself
+    return template_values.NewCluster(
+        cluster=spec.name,
+        patroni=bool(spec.hosts),
+        session=settings.options(settings.session_settings(spec.postgres)),
+        database=spec.database,
+        owner=spec.owner,
+        roles=spec.roles,
+        databases=spec.all_databases,
+        own_parameters=sorted({*OWN_PARAMETERS, *managed_by_patroni}),
+        confirming=quorum(node.name for node in spec.nodes[1:]) if names_standbys else "",
+    )
+
+
+def _runs_on_linux(spec: ClusterSpec) -> bool:
+    return spec.deployment.in_containers or sys.platform == "linux"
+
+
+def _render(name: str, values: Mapping[str, object]) -> str:
+    return _environment().get_template(f"{name}.j2").render(values)
+
+
+def _render_all(names: Iterable[str], values: Mapping[str, object]) -> dict[str, str]:
+    return {name: _render(name, values) for name in names}
 
 
 def _yaml(value: object) -> str:
