@@ -14,13 +14,19 @@ _opened: dict[str, Path] = {}
 
 
 def reach(containers: Containers, volume: str, image: str) -> Path:
-    """The folder, for as long as this process runs; the owners and modes of its files apply.
+    """Return a path to a volume's files that is valid while this process runs; their owners and modes apply.
 
-    Docker's API can neither flush nor remove a file, and a container for each write would prolong a switchover. So one
-    container of this user mounts the volume, and a descriptor of that mount outlasts it.
+    If the user may not enter Docker's folder, a container of that user mounts the volume. The mount is opened through
+    /proc, and its descriptor outlasts the container. The state mirror must flush, rename, remove and lock files before
+    a command acts on them, and no plainer way does that:
+
+    - Docker's archive API does none of the four.
+    - A container or a `docker exec` for each write takes a hundred times as long, also while clients wait for a
+      switchover, and fails while Docker hangs.
+    - A descriptor sent over a Unix socket needs the same container, and a program that PostgreSQL's images lack.
 
     Raises:
-        OSError: this process does not see those of containers.
+        OSError: this process does not see the processes of containers.
     """
     if volume in _opened and _opened[volume].stat().st_nlink:  # else it was removed
         return _opened[volume]
@@ -48,7 +54,10 @@ def reach(containers: Containers, volume: str, image: str) -> Path:
 
 
 def _is_closed(mount: str) -> bool:
-    """The process belongs to Docker until it has executed its program."""
+    """Return whether this user may not yet enter a mount of a container's process.
+
+    The process belongs to Docker until it has executed its program.
+    """
     try:
         Path(mount).stat()
     except PermissionError:

@@ -52,18 +52,22 @@ class SchedulingDelay:
         self._last = 0.0
 
     def wake(self) -> None:
-        """Called by the measuring thread after each sleep."""
+        """Record how late the measuring thread has woken from its sleep."""
         now = monotonic()
         self._last, self._due = now - self._due, now + _PACE_SECONDS
 
     def seconds(self) -> float:
-        """The delay of the last wake-up, or of the overdue one if that is longer."""
+        """Return the delay of the last wake-up, or of the overdue one if that is longer."""
         return max(self._last, monotonic() - self._due)
 
 
 @contextmanager
 def raised() -> Iterator[tuple[Priority, SchedulingDelay]]:
     """Permanently raise the priority of the main thread and of the threads that it starts. Only on Linux.
+
+    Threads that only do housekeeping get it too. Python's global interpreter lock has no priority inheritance: on a
+    busy machine a thread with normal priority would wait for the CPU while it holds that lock, and so delay a failover.
+    Heavy work therefore belongs in another process.
 
     Programs that `haop.system.programs` starts keep the former priority. The delay is measured within this block.
     """
