@@ -7,5 +7,5 @@ gc.set_threshold(50_000)
 
 
 def defer_collection() -> None:
-    """For a command that ends soon: it is spared even the two collections that its imports would cause."""
+    """Postpone garbage collection for a command that ends soon: its imports would cause two collections."""
     gc.set_threshold(500_000)

@@ -116,7 +116,7 @@ class RootGroup(HabitGroup):
 
 @contextmanager
 def _reporting_errors() -> Iterator[None]:
-    """Turns `HaopError` into a message and an exit code. Any other error is a bug and shows its traceback."""
+    """Turn a `HaopError` into a message and an exit code. Any other error is a bug and shows its traceback."""
     try:
         yield
     except typer.Exit:
@@ -189,7 +189,7 @@ def root(
 
 
 def main() -> None:
-    """The entry point of the command `haop`."""
+    """Run the command `haop`."""
     atexit.register(gc.freeze)  # or the collection at exit would scan all modules
     screen.wrap_standard_error()
     terminal.escape_unencodable()

@@ -158,7 +158,7 @@ def _print_summary(pages: "Pages") -> None:
 
 @contextmanager
 def _temporary_folder(*, keep: bool) -> Iterator[Path]:
-    """A folder that the servers' user can enter."""
+    """Yield a folder that the servers' user can enter."""
     folder = Path(tempfile.mkdtemp(prefix="haop-demo-"))
     folder.chmod(0o755)
     try:

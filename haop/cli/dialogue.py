@@ -72,7 +72,7 @@ class Terminal:
         return self.assumes_yes or _yes(question, default=True)
 
     def allows(self, question: str) -> bool:
-        """The answer to a question whose default is no, also without a terminal."""
+        """Ask a question, and return whether the operator agrees. The default is no, also without a terminal."""
         return self.assumes_yes or (self.can_answer and _yes(question))
 
     def consent(self, plan: Sequence[str]) -> bool:
@@ -89,7 +89,7 @@ class Terminal:
 
 
 def prompt(question: str, default: str | None) -> str:
-    """The text that the operator types. No lock is held meanwhile."""
+    """Ask a question, and return the text that the operator types. No lock is held meanwhile."""
     from haop.cluster import command_lock
 
     typed = command_lock.ask(lambda: typer.prompt(question, default=default, show_default=bool(default), err=True))
@@ -110,7 +110,7 @@ def warn_of_variables(project: "Project") -> None:
 
 @contextmanager
 def warning_if_interrupted(project: "Project") -> Iterator[None]:
-    """Afterwards, warn of an unrepaired fault, with -q too: the operator must not leave a broken cluster unawares."""
+    """Warn of an unrepaired fault after the block, with -q too: the operator must know that the cluster is broken."""
     from haop.project import intent
 
     try:

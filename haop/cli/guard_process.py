@@ -1,4 +1,4 @@
-"""The guard as its own process: `python -P -m haop.cli.guard_process DIR`; for its service, DIR is the cluster's home.
+"""The guard as its own process: `python -P -m haop.cli.guard_process DIR`; for its service, DIR is the state directory.
 
 It imports neither typer nor the other commands, which would take memory for as long as the guard runs.
 """
@@ -28,7 +28,7 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def watch(found: project.Project) -> None:
-    """Run the guard with the applied copy, until a signal stops it; an action in progress is completed first.
+    """Run the guard with the applied configuration, until a signal stops it; an action in progress is completed.
 
     Raises:
         Refused: a guard for this cluster is already running, or its engine promotes by itself.

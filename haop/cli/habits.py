@@ -89,7 +89,7 @@ _HINTS = {
 
 
 def translate(words: Sequence[str]) -> list[str]:
-    """A command and its arguments, in haop's own words.
+    """Return a command and its arguments, in haop's own words.
 
     >>> translate(["ps", "--json"]), translate(["help", "up"])
     (['status', '--json'], ['up', '--help'])
@@ -101,13 +101,13 @@ def translate(words: Sequence[str]) -> list[str]:
 
 
 def unknown_command(ctx: Any, name: str, known: Container[str]) -> Refused | None:
-    """The error that names haop's form of a command; None if the command exists, or has no such form."""
+    """Return the error that names haop's form of a command; None if the command exists, or has no such form."""
     hint = _hint(ctx, name) if name and name not in known else None
     return Refused(f"there is no command '{name}'", hint=hint) if hint else None
 
 
 def misuse(error: Any) -> Refused | None:
-    """For a `UsageError` about an option or a surplus argument, the error that names haop's form; None if none does."""
+    """Return an error that names haop's form of an unknown option or a surplus argument; None if there is none."""
     if (ctx := error.ctx) is None:
         return None
     hint = None
@@ -133,5 +133,5 @@ def _options(ctx: Any) -> set[str]:
 
 
 def _words(ctx: Any) -> str:
-    """The command, without the program's name."""
+    """Return the command, without the program's name."""
     return f"{_words(ctx.parent)} {ctx.info_name}".strip() if ctx.parent else ""

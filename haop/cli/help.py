@@ -53,7 +53,7 @@ class Group(TyperGroup):
     context_class = _Context
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        """The subcommand, with this group's layout of the help."""
+        """Return the subcommand, with this group's layout of the help."""
         if command := super().get_command(ctx, cmd_name):
             command.context_class = _Context
         return command

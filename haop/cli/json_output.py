@@ -51,7 +51,7 @@ def _print_entries(entries: Iterator[str]) -> None:
 
 
 def error_keys(message: str, hint: str | None, exit_code: int) -> dict[str, object]:
-    """The keys that describe an error, in every document that has one."""
+    """Return the keys that describe an error, in every document that has one."""
     return {"error": message, "hint": hint, "exit_code": exit_code}
 
 

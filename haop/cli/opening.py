@@ -22,7 +22,7 @@ _ON_A_FOLLOWER = {
 }  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too
-_NAME_A_LOST_HOME = {"status", "doctor", "metrics", "report"}
+_REPORT_LOST_STATE = {"status", "doctor", "metrics", "report"}
 _STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}  # they write records, also beside another command
 
 
@@ -38,7 +38,7 @@ class Reads(Enum):
 def open_cluster(
     ctx: typer.Context, *, changing: str | None = None, replacing: bool = False, reads: Reads = Reads.APPLIED
 ) -> "Cluster":
-    """The cluster of the project that contains the working folder.
+    """Return the cluster of the project that contains the working folder.
 
     Args:
         ctx: the command's context.
@@ -73,7 +73,7 @@ def open_cluster(
     wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
     _require_allowed(ctx, wanted.project, changing)
     _announce(wanted, ends_with_status=changing == "up")
-    if not wanted.kept:
+    if not wanted.overruled:
         _warn_of_differences(ctx, wanted.project)
     if wanted.project != cluster.project:
         cluster = Cluster.of(wanted.project)
@@ -83,7 +83,7 @@ def open_cluster(
 
 
 def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Reads.APPLIED) -> "Project":
-    """The project that contains the working folder.
+    """Return the project that contains the working folder.
 
     Args:
         ctx: the command's context.
@@ -105,13 +105,13 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
 
 
 def enter_project(ctx: typer.Context) -> Path:
-    """The project's folder. Root switches to its owner, and prints that it does. A lost home is filled again."""
+    """Return the project folder, after restoring a lost state directory. Root switches to its owner, and says so."""
     from haop import project
     from haop.operations import lost_state_directory
 
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
-    if _command(ctx) not in _NAME_A_LOST_HOME:
+    if _command(ctx) not in _REPORT_LOST_STATE:
         lost_state_directory.refill(root)
     return root
 
@@ -160,7 +160,10 @@ def _has_lost_its_nodes(project: "Project") -> bool:
 
 
 def _provide_stack(cluster: "Cluster") -> None:
-    """After `haop down`, Compose creates each container from `stack/` once a command needs it."""
+    """Render `stack/` again if the cluster is down, and its folder differs from the applied configuration.
+
+    After `haop down`, Compose creates each container from `stack/` once a command needs it.
+    """
     from haop.cli.dialogue import Terminal
     from haop.operations import desired_configuration, render
     from haop.project import guard_hold
@@ -175,7 +178,7 @@ def _provide_stack(cluster: "Cluster") -> None:
 
 
 def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
-    """Once for a command: the operator may expect an edit to count."""
+    """Warn once for each command of edits that are not applied: the operator may expect them to count."""
     from haop.cli.output.console import warn
     from haop.operations import desired_configuration
     from haop.project import unfinished
@@ -205,7 +208,7 @@ def _announce(wanted: "DesiredConfiguration", *, ends_with_status: bool) -> None
     for key, change in wanted.changes.items():
         terminal.announce(f"  {key}: {change}")
     if not ends_with_status:
-        for finding in wanted.kept:
+        for finding in wanted.overruled:
             terminal.warn(finding.message, finding.hint)
 
 
@@ -223,7 +226,7 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
         raise Refused(
             f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"
         )
-    # `up` and `render` find out whether the cluster can have a home.
+    # `up` and `render` find out whether the cluster can have a state directory.
     if project.is_home_closed and (changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD):
         from haop.docker import engine
 

@@ -15,7 +15,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the plan, ch
 
 
 def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Node names for shell completion; none if no project can be read."""
+    """Return node names for shell completion; none if no project can be read."""
     from haop import project
 
     try:
@@ -26,13 +26,13 @@ def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
 
 
 def node_argument(description: str, *, optional: bool = False, many: bool = False) -> ArgumentInfo:
-    """An argument that is a node's name, with shell completion."""
+    """Return an argument that is a node's name, with shell completion."""
     metavar = "[NODE]..." if many else "[NODE]" if optional else "NODE"
     return cast("ArgumentInfo", typer.Argument(metavar=metavar, help=description, autocompletion=_complete_node))
 
 
 def node_option(description: str) -> OptionInfo:
-    """An option that takes a node's name, with shell completion."""
+    """Return an option that takes a node's name, with shell completion."""
     return cast("OptionInfo", typer.Option(metavar="NODE", help=description, autocompletion=_complete_node))
 
 
@@ -57,7 +57,7 @@ def become_owner(folder: Path, *more: Path) -> None:
 
 
 def folder(ctx: typer.Context) -> Path:
-    """The folder of the global option -C.
+    """Return the folder of the global option -C.
 
     Raises:
         Refused: there is no such folder.

@@ -29,11 +29,11 @@ class PsqlArguments:
     unread: list[str] = field(default_factory=list)  # after `--`
 
     def has(self, *names: str) -> bool:
-        """Whether one of these options of psql is given before `--`."""
+        """Return whether one of these options of psql is given before `--`."""
         return any(name in names for name, _ in self.options)
 
     def for_psql(self) -> list[str]:
-        """The arguments to pass on."""
+        """Return the arguments that haop passes on to psql."""
         return [*(word for option in self.options for word in option if word is not None), *self.unread]
 
 

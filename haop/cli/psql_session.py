@@ -22,7 +22,7 @@ _OVERLAP = 200  # a message may be split across two reads
 
 
 def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
-    """Returns psql's exit code."""
+    """Run psql, and return its exit code."""
     with _input_for_container(cluster, given) as stdin:
         start = partial(psql.psql, cluster, login.node, [*login.arguments, *given.for_psql()], stdin=stdin)
         if cluster.project.spec.compatibility.psql_superuser:
@@ -35,7 +35,7 @@ def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
 
 
 def _input_for_container(cluster: Cluster, given: PsqlArguments) -> AbstractContextManager[IO[bytes] | None]:
-    """A container does not see this machine's files: open the file of -f, and let `given` name standard input."""
+    """Open the file of -f, and let `given` name standard input: a container does not see this machine's files."""
     if cluster.runtime.psql():
         return nullcontext()
     files = [(name, path) for name, path in given.options if name in {"-f", "--file"} and path]
@@ -66,7 +66,10 @@ def _psql_as_superuser(run: Callable[..., int]) -> int:
 
 
 def _psql_as_role(run: Callable[..., int], hint: str, *, is_interactive: bool) -> int:
-    """The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0."""
+    """Run psql without a superuser's rights, print the hint if it may have lacked them, and return its exit code.
+
+    The exit code does not show a lack of rights: without ON_ERROR_STOP, a script with errors exits with 0.
+    """
     if is_interactive:  # through a pipe, an error could appear after the next prompt
         code = run(superuser=False)
         may_lack_rights = bool(code)

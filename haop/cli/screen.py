@@ -7,7 +7,10 @@ from typing import IO
 
 
 def screen_width(stream: IO[str] | None) -> int | None:
-    """The columns of the terminal that a stream writes to. None for a file, a pipe, or a terminal without a size."""
+    """Return the columns of the terminal that a stream writes to.
+
+    None for a file, a pipe, or a terminal without a size.
+    """
     try:
         width = os.get_terminal_size(stream.fileno()).columns if stream else 0
     except (OSError, ValueError):
@@ -17,7 +20,7 @@ def screen_width(stream: IO[str] | None) -> int | None:
 
 
 def wrap_standard_error() -> None:
-    """On a terminal, wrap all that goes to standard error: also the questions and usage errors that typer prints.
+    """Wrap all that goes to standard error on a terminal: also the questions and usage errors that typer prints.
 
     Standard output is not treated so, because it also carries documents, such as JSON and connection strings.
     """
@@ -29,7 +32,7 @@ def wrap_standard_error() -> None:
 
 
 def wrapped_for(stream: IO[str], text: str, *, hang: int = 2) -> str:
-    """The text in lines that fit the stream's terminal; unchanged if it has none."""
+    """Return the text in lines that fit the stream's terminal; unchanged if it has none."""
     from haop.model.wrapping import wrap
 
     return wrap(text, width, hang=hang) if (width := screen_width(stream)) else text

@@ -32,7 +32,7 @@ _TERMINALS = tuple(stream for stream in (0, 1, 2) if os.isatty(stream))
 
 
 def set_verbosity(ctx: "typer.Context", *, quiet: bool, verbose: bool) -> None:
-    """For the duration of a command: print only results and errors, or log every action as well."""
+    """Make the command print only results and errors, or log every action as well."""
     if quiet:
         from haop.cli.output.console import ERR
 
@@ -94,7 +94,7 @@ def report_error(error: HaopError | OSError) -> int | None:
 
 
 def _notes(error: BaseException | None) -> list[str]:
-    """Those of the error, or else of its cause: what has become of a database that the command had stopped."""
+    """Return the notes of an error, or else of its cause: what has become of a database that the command stopped."""
     return (getattr(error, "__notes__", None) or _notes(error.__cause__)) if error else []
 
 
@@ -113,7 +113,7 @@ def _indent(text: str) -> str:
 
 
 def _is_closed_terminal(error: OSError) -> bool:
-    """Whether the error is a write to a closed terminal, which can fail before SIGHUP arrives.
+    """Return whether the error is a write to a closed terminal, which can fail before SIGHUP arrives.
 
     From then on output is discarded. A failing disk raises the same error number; then every terminal is still open.
     """
@@ -132,11 +132,14 @@ def _discard_output() -> None:
 
 
 def _ignore(_number: int, _frame: Any) -> None:
-    """The process is already exiting. Unlike SIG_IGN, a handler is not inherited by the programs that clean up."""
+    """Ignore a signal.
+
+    The process is already exiting. Unlike SIG_IGN, a handler is not inherited by the programs that clean up.
+    """
 
 
 def _replace_unencodable(error: UnicodeError) -> tuple[str, int]:
-    r"""An error handler for `codecs`: the replacement, and the position after it.
+    r"""Return the replacement of unencodable text and the position after it, for `codecs`.
 
     >>> _replace_unencodable(UnicodeEncodeError("ascii", "db1 → db2 é", 4, 5, ""))
     ('>', 5)

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def duration(option: str, text: str) -> float:
-    """The value of an option that is a duration, in seconds.
+    """Return the value of an option that is a duration, in seconds.
 
     Raises:
         Refused: it cannot be read.
@@ -26,7 +26,9 @@ def duration(option: str, text: str) -> float:
 
 
 def moment(option: str, text: str, *, ages: bool = False) -> "datetime":
-    """The value of an option that is a moment. Prints it to standard error, so that the user sees what was understood.
+    """Return the value of an option that is a moment.
+
+    Prints it to standard error, so that the user sees what was understood.
 
     Args:
         option: its name.

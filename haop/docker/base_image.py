@@ -12,13 +12,13 @@ _FIRST_STEP = "USER 0"  # of the last stage of each Dockerfile that has a BASE
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """What an image is made of, the oldest first."""
+    """The layers and build steps of an image, the oldest first."""
 
     layers: tuple[str, ...]
     steps: tuple[str, ...]
 
     def is_built_on(self, base: "Lineage") -> bool:
-        """Whether only haop's steps follow those of `base`. Its layers alone also match an image in between.
+        """Return whether only haop's steps follow those of `base`. Its layers alone also match an image in between.
 
         >>> built = Lineage(("a", "b", "c"), ("ADD", "RUN apt-get", "USER 0", "RUN pip"))
         >>> built.is_built_on(Lineage(("a", "b"), ("ADD", "RUN apt-get"))), built.is_built_on(Lineage(("a",), ("ADD",)))
@@ -29,7 +29,7 @@ class Lineage:
 
 
 def of(containers: Containers, image: str) -> Lineage | None:
-    """None if the image is not on that machine."""
+    """Return the layers and build steps of an image; None if the image is not on Docker's machine."""
     client = containers.client
     with translate_errors(f"inspect the image {image}"):
         try:
@@ -41,13 +41,13 @@ def of(containers: Containers, image: str) -> Lineage | None:
 
 
 def is_built_on(containers: Containers, image: str, base: Lineage | None) -> bool:
-    """False if either image is missing."""
+    """Return whether haop has built `image` directly on `base`; False if either image is missing."""
     built = of(containers, image)
     return bool(built and base and built.is_built_on(base))
 
 
 def base_of(containers: Containers, image: str) -> str | None:
-    """The ID of the image on which this one was built; None if that machine no longer has it."""
+    """Return the ID of the image on which this one was built; None if that machine no longer has it."""
     with translate_errors("list images"):
         candidates: list[str] = containers.client.images(quiet=True, all=True)
     built = of(containers, image)

@@ -48,7 +48,7 @@ _BAD_TEMPLATE = re.compile(r"invalid interpolation format for [\w.-]*\w|Invalid 
 
 
 def reason_without_values(output: str) -> str | None:
-    """What to report instead of an error in which Compose quotes a variable's value; None for other errors."""
+    """Return what to report instead of an error in which Compose quotes a variable's value; None for other errors."""
     if found := _UNREADABLE.search(output):
         return f"Docker Compose cannot read {found[1]}: {found[2] or 'invalid syntax'}"
     if found := _BAD_TEMPLATE.search(output):
@@ -58,7 +58,10 @@ def reason_without_values(output: str) -> str | None:
 
 @contextmanager
 def _without_env_values() -> Iterator[None]:
-    """Compose quotes the line of `.env` that it cannot read, which may have a secret."""
+    """Replace an error of Compose that quotes `.env` by one without values.
+
+    Compose quotes the line of `.env` that it cannot read, which may have a secret.
+    """
     try:
         yield
     except CommandFailed as error:
@@ -112,7 +115,7 @@ class Compose:
             self.run("build", *arguments, report=noting)
 
     def hashes(self) -> dict[str, str]:
-        """The hash of each service's configuration, as in the labels of Compose's containers."""
+        """Return the hash of each service's configuration, as in the labels of Compose's containers."""
         with self._hashing:  # a second thread gets the answer of the first
             return self._hashes()
 
@@ -187,7 +190,10 @@ def build(
 
 @contextmanager
 def _with_cause(report: Callable[[str], None]) -> Iterator[Callable[[str], None]]:
-    """A failed build ends with its instruction and an exit code; the reason is in the output of that step."""
+    """Add the output of a failed build step to the block's error; yield the callback that collects that output.
+
+    A failed build ends with its instruction and an exit code; the reason is in the output of that step.
+    """
     printed: deque[str] = deque(maxlen=3)
 
     def note(line: str) -> None:

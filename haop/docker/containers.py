@@ -53,7 +53,7 @@ class Containers:
         self._connect = connect
         self._address = address
         self.adopted = adopted  # service to an adopted volume, which does not have this cluster's label
-        self._guests = guests  # services whose containers belong to another Compose project
+        self._adopted_services = guests  # services whose containers belong to another Compose project
         self.project = project
         self.identity = identity  # None: do not check which cluster a container belongs to
         self.clock = clock
@@ -87,7 +87,7 @@ class Containers:
         return self._address()
 
     def inspect(self, service: str) -> dict[str, Any] | None:
-        """Docker's details of the container; None if it does not exist or is being removed."""
+        """Return Docker's details of a service's container; None if it does not exist or is being removed."""
         if listed := self._listed_ids.pop(service, None):
             self._ids.setdefault(service, listed)
         with translate_errors(f"inspect {service}"):
@@ -127,7 +127,7 @@ class Containers:
         self._ids.pop(service, None)
 
     def id(self, service: str) -> str:
-        """The ID of the service's container.
+        """Return the ID of the service's container.
 
         Raises:
             HaopError: the service has no container.
@@ -137,11 +137,17 @@ class Containers:
         return found
 
     def cached_id(self, service: str) -> str | None:
-        """The ID of the service's container, or None. It may be out of date if the container was just removed."""
+        """Return the ID of the service's container, or None.
+
+        It may be out of date if the container was just removed.
+        """
         return self._ids.get(service) or self._find(service)
 
     def exists(self, service: str) -> bool:
-        """Whether the service has a container, uncached. Docker answers this also during the container's teardown."""
+        """Return whether the service has a container, uncached.
+
+        Docker answers this also during the container's teardown.
+        """
         self._ids.pop(service, None)
         with translate_errors(f"look for {service}"):
             return self._find(service) is not None
@@ -155,10 +161,10 @@ class Containers:
 
     def _find(self, service: str) -> str | None:
         # Without one-off containers: `docker compose run db1 ...`.
-        is_guest, not_oneoff = service in self._guests, "com.docker.compose.oneoff=False"
-        label = f"{GUEST if is_guest else _PROJECT}={self.project}"
+        is_adopted, not_oneoff = service in self._adopted_services, "com.docker.compose.oneoff=False"
+        label = f"{GUEST if is_adopted else _PROJECT}={self.project}"
         listed = self.client.containers(all=True, filters={"label": [label, not_oneoff]})
-        if is_guest:
+        if is_adopted:
             own = [each for each in listed if each["Labels"].get(ADOPTED) == each["Labels"].get(_PROJECT)]
             listed = own[:1]  # the newest: Compose creates the next one before it removes the last
         else:
@@ -173,11 +179,11 @@ class Containers:
         return self._ids.get(service)
 
     def _remember_others(self, listed: list[dict[str, Any]], service: str) -> None:
-        """Spare the other services a listing of their own, unless it would refuse them."""
+        """Cache the container IDs of the other services in a listing, unless their own would refuse them."""
         names = [each["Labels"].get(_SERVICE) for each in listed]
         for name, each in zip(names, listed, strict=True):
             is_ours = not self.identity or each["Labels"].get(IDENTITY) == self.identity
-            if is_ours and names.count(name) == 1 and name not in {service, *self._guests, *self._ids.copy()}:
+            if is_ours and names.count(name) == 1 and name not in {service, *self._adopted_services, *self._ids.copy()}:
                 self._listed_ids[name] = each["Id"]
 
     def check_all(self) -> None:
@@ -265,29 +271,32 @@ class Containers:
         )
 
     def init_process_exited(self, service: str) -> bool:
-        """Whether the init process from the last inspection has exited. The container may have restarted since."""
+        """Return whether the init process from the last inspection has exited.
+
+        The container may have restarted since.
+        """
         own, process = self.cached_id(service), self._init_pids.get(service)
         return bool(own and process and not kernel.belongs_to(process, own))
 
     def init_process_runs(self, service: str) -> bool:
-        """Whether this kernel has the init process from the last inspection."""
+        """Return whether this kernel has the init process from the last inspection."""
         own, process = self._ids.get(service), self._init_pids.get(service)
         return bool(own and process and kernel.belongs_to(process, own))
 
     def is_frozen(self, service: str) -> bool:
-        """Whether the container's cgroup is frozen; False if containers are not visible to this kernel."""
+        """Return whether the container's cgroup is frozen; False if containers are not visible to this kernel."""
         own, process = self.cached_id(service), self._init_pids.get(service)
         return bool(own and process and kernel.is_frozen(process, own))
 
     def has_just_exited(self, service: str, peers: Sequence[str]) -> bool:
-        """Whether the container exited within the last second, according to the kernel; see `is_confirmed_dead`."""
+        """Return whether the kernel saw the container exit within the last second; see `is_confirmed_dead`."""
         if not self.init_process_exited(service):
             return False
         since = self._exited_at.setdefault(self._init_pids[service], self.clock.monotonic())
         return self.clock.monotonic() - since < _BUSY_SECONDS and self.is_confirmed_dead(service, peers)
 
     def is_confirmed_dead(self, service: str, peers: Sequence[str]) -> bool:
-        """Whether no process uses the service's volume, according to the kernel; False if that is unknown.
+        """Return whether no process uses the service's volume, according to the kernel; False if that is unknown.
 
         Docker takes 0.2 s or more to answer a request about a container that has just exited.
 
@@ -300,14 +309,14 @@ class Containers:
         return not writers(self.client, self._volume(service), besides=own)
 
     def visible_to_kernel(self, services: Sequence[str]) -> bool:
-        """Whether container processes are visible to this kernel. One visible container proves it."""
+        """Return whether container processes are visible to this kernel. One visible container proves it."""
         if not self._processes_visible:
             found = (self.inspect(name) for name in services)
             self._processes_visible = any(container and kernel.is_visible(container) for container in found)
         return self._processes_visible
 
     def servers(self, service: str) -> list[str]:
-        """The containers that run PostgreSQL and mount the service's volume, including its own."""
+        """Return the containers that run PostgreSQL and mount the service's volume, including its own."""
         return [found["Names"][0].lstrip("/") for found in servers(self.client, self._volume(service))]
 
     def _volume(self, service: str) -> str:
@@ -394,7 +403,7 @@ class Containers:
                 raise Refused(message, hint="name an image that works like the official image postgres") from error
 
     def log(self, service: str, since: datetime | None, *, follow: bool, last: int | None = None) -> Iterator[str]:
-        """The lines of a container's log; with `last`, only that many from the end."""
+        """Yield the lines of a container's log; with `last`, only that many from the end."""
         with translate_errors(f"read the log of {service}"):
             stream = self.client.logs(
                 self.id(service),
@@ -420,11 +429,11 @@ class Containers:
             self.client.connect_container_to_network(self.id(service), network, aliases=aliases)
 
     def has_image(self, image: str) -> bool:
-        """Whether an image is on this machine."""
+        """Return whether an image is on this machine."""
         return self.image_id(image) is not None
 
     def image_id(self, image: str) -> str | None:
-        """The ID of an image; None if it is not on this machine."""
+        """Return the ID of an image; None if it is not on this machine."""
         with translate_errors(f"inspect the image {image}"):
             try:
                 return str(self.client.inspect_image(image)["Id"])  # type: ignore[no-untyped-call]
@@ -437,7 +446,7 @@ class Containers:
             self.client.tag(image, *docker.utils.parse_repository_tag(name), force=True)
 
     def image_environment(self, image: str) -> Sequence[str]:
-        """The variables that an image sets, as NAME=value; none if it is not on this machine."""
+        """Return the variables that an image sets, as NAME=value; none if it is not on this machine."""
         with translate_errors(f"inspect the image {image}"):
             try:
                 return self.client.inspect_image(image)["Config"].get("Env") or ()  # type: ignore[no-untyped-call]
@@ -445,7 +454,7 @@ class Containers:
                 return ()
 
     def digest(self, image: str) -> str:
-        """The registry's digest of the image with this ID; the ID if it came from no registry, or is gone."""
+        """Return the registry's digest of the image with this ID; the ID if it came from no registry, or is gone."""
         if image not in self._digests:
             with translate_errors(f"inspect the image {image}"):
                 try:
@@ -456,7 +465,7 @@ class Containers:
         return self._digests[image]
 
     def have_networks(self, *names: str) -> bool:
-        """Whether all of these networks exist."""
+        """Return whether all of these networks exist."""
         with translate_errors("list networks"):
             return set(names) <= {network["Name"] for network in self.client.networks(names=list(names))}
 
@@ -465,7 +474,7 @@ class Containers:
             return next((each["Id"] for each in self.client.networks(names=[name]) if each["Name"] == name), None)
 
     def subnets(self, name: str) -> list[str]:
-        """The subnets of a network, in CIDR notation."""
+        """Return the subnets of a network, in CIDR notation."""
         with translate_errors(f"inspect the network {name}"):
             return [each["Subnet"] for each in self.client.inspect_network(name)["IPAM"]["Config"]]
 
@@ -494,7 +503,7 @@ class Containers:
         """Remove a container, if there is one, with the anonymous volumes that its image declares."""
         if found := self.inspect(service):
             with translate_errors(f"remove {service}"), suppress(NotFound):
-                self.client.remove_container(found["Id"], force=True, v=service not in self._guests)
+                self.client.remove_container(found["Id"], force=True, v=service not in self._adopted_services)
 
     def wait(self, service: str) -> int:
         """Wait until a container has exited; returns its exit code."""
@@ -502,12 +511,12 @@ class Containers:
             return int(self.client.wait(self.id(service))["StatusCode"])
 
     def _was_auto_created(self, name: str) -> bool:
-        """Whether Docker auto-created the volume for the stack's container, after the original was deleted."""
+        """Return whether Docker auto-created the volume for the stack's container, after the original was deleted."""
         found = self.inspect(name)
         return found is not None and found["Config"]["Labels"].get(IDENTITY) == self.identity
 
     def volume_exists(self, name: str) -> bool:
-        """Whether the stack has that volume.
+        """Return whether the stack has that volume.
 
         Raises:
             Refused: the volume exists, but does not belong to this cluster.

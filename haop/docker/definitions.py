@@ -16,7 +16,7 @@ _CREATION_SECONDS = 10.0
 
 
 def of(containers: Containers, container: Mapping[str, Any]) -> dict[str, Any]:
-    """What `create` needs of the result of `docker inspect`."""
+    """Return the part of a result of `docker inspect` from which `create` can create the container again."""
     own = {container["Id"][:12]}
     mounted = [mount["Name"] for mount in container["Mounts"] if mount["Type"] == "volume"]
     with translate_errors("list networks and volumes"):
@@ -39,7 +39,7 @@ def of(containers: Containers, container: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def image(containers: Containers, definition: Mapping[str, Any]) -> str | None:
-    """A reference to the image that the container ran; None if that is gone."""
+    """Return a reference to the image that the container ran; None if that is gone."""
     name = images.name_of(definition["config"])
     if "image" not in definition:  # an earlier release has stored it
         return name

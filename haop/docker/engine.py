@@ -46,20 +46,26 @@ _HEADER = struct.Struct(">BxxxL")  # stream of the next chunk (1 stdout, 2 stder
 
 
 def _connect_unix(self: UnixHTTPConnection) -> None:
-    """The SDK's own method keeps the socket only once it is connected, so nothing closes one that was refused."""
+    """Connect to Docker's Unix socket, in place of the SDK's method.
+
+    The SDK's own method keeps the socket only once it is connected, so nothing closes one that was refused.
+    """
     self.sock = socket.socket(socket.AF_UNIX)
     self.sock.settimeout(self.timeout)
     self.sock.connect(self.unix_socket)
 
 
 def _mend_sdk() -> None:
-    """Only in versions whose method is known. Another version keeps its own, and at worst closes a socket late."""
+    """Patch the socket leak of Docker's SDK, in the versions whose method is known.
+
+    Another version keeps its own method, and at worst closes a socket late.
+    """
     if docker.__version__.startswith(_LEAKING_SDKS):
         UnixHTTPConnection.connect = _connect_unix  # type: ignore[method-assign]
 
 
 def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
-    """A client of a Docker engine.
+    """Return a client of a Docker engine.
 
     Args:
         at: the address of an engine; None: the `docker` command's (DOCKER_HOST, DOCKER_CONTEXT, current context).
@@ -93,7 +99,7 @@ def connect(at: str | None = None, seconds: int = _SECONDS) -> docker.APIClient:
 
 
 def podman_version(client: APIClient) -> str | None:
-    """The version of Podman; None if the engine is Docker."""
+    """Return the version of Podman; None if the engine is Docker."""
     with translate_errors("ask Docker for its version"):
         components = client.version().get("Components") or ()
     return next((str(each["Version"]) for each in components if "Podman" in each.get("Name", "")), None)
@@ -112,7 +118,7 @@ def require_capable(client: APIClient) -> None:
 
 @contextmanager
 def translate_errors(what: str) -> Iterator[None]:
-    """Turns Docker's errors into a `HaopError`: "cannot kill db1: ..."."""
+    """Turn Docker's errors in the block into a `HaopError`: "cannot kill db1: ..."."""
     started = time.monotonic()
     try:
         yield
@@ -170,7 +176,10 @@ def stop_container(client: APIClient, container: str, name: str, seconds: int, p
         return
 
     def uncertain() -> list[Work]:
-        """A server that has not got the signal goes on replaying and writing."""
+        """Return the progress, marked as uncertain.
+
+        A server that has not got the signal goes on replaying and writing.
+        """
         return [replace(work, uncertain=True) for work in progress()]
 
     try:
@@ -181,7 +190,7 @@ def stop_container(client: APIClient, container: str, name: str, seconds: int, p
 
 
 def socket_path() -> str | None:
-    """The path of the socket through which `connect` reaches Docker; None if it uses the network."""
+    """Return the path of the socket through which `connect` reaches Docker; None if it uses the network."""
     _, separator, path = str(_parameters().get("base_url")).partition("unix://")
     return path if separator else None
 
@@ -231,7 +240,7 @@ def _connection_error(address: str, error: Exception) -> Refused:
 
 
 def _message(error: Exception) -> str:
-    """Docker's error message in one line."""
+    """Return Docker's error message in one line."""
     text = error.explanation if isinstance(error, APIError) and error.explanation else str(error)
     return " ".join(str(text).split())
 
@@ -304,6 +313,6 @@ def run_inside(
 
 
 def architecture(client: APIClient) -> str:
-    """The processor architecture of the engine's machine, such as amd64."""
+    """Return the processor architecture of the engine's machine, such as amd64."""
     with translate_errors("ask Docker for its version"):
         return str(client.version()["Arch"])

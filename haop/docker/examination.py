@@ -25,7 +25,7 @@ _named: dict[tuple[str, int, int], DiskFacts] = {}
 def container(
     containers: Containers, service: str, *, passwords: Collection[str], wanted_hash: str | None
 ) -> ContainerFacts | None:
-    """The state of a service's container; None if it does not exist."""
+    """Return the state of a service's container; None if it does not exist."""
     found = containers.inspect(service)
     if found is None:
         return None
@@ -50,7 +50,7 @@ def container(
 
 
 def data_directory(containers: Containers, service: str) -> DiskFacts:
-    """The data directory of a running node, as seen in its container.
+    """Return the data directory of a running node, as seen in its container.
 
     Raises:
         HaopError: the container is not running, or its answer is incomplete.
@@ -66,7 +66,10 @@ def data_directory(containers: Containers, service: str) -> DiskFacts:
 
 
 def _direct_status(containers: Containers, service: str) -> tuple[os.stat_result, os.statvfs_result] | None:
-    """For the guard, which asks every minute: a program in the container costs as much as a minute of its probes."""
+    """Return the status of a running node's data directory and file system from the guard's mount, or None.
+
+    The guard asks every minute, and a program in the container costs as much as a minute of its probes.
+    """
     found = containers.inspect(service) if host_volume.are_mounted() else None
     if not found or found["State"]["Status"] != "running":
         return None
@@ -134,14 +137,14 @@ def probe_network(containers: Containers, service: str, targets: Mapping[str, tu
 
 
 def machine(containers: Containers) -> tuple[int, int]:
-    """The memory of Docker's machine (or virtual machine) in bytes, and Docker's major version."""
+    """Return the memory of Docker's machine (or virtual machine) in bytes, and Docker's major version."""
     with translate_errors("read the memory and version of Docker"):
         info = containers.client.info()
     return int(info["MemTotal"]), int(str(info["ServerVersion"]).partition(".")[0])
 
 
 def _fence(containers: Containers, service: str, environment: Mapping[str, str]) -> str:
-    """The text of a node's fence marker; "" if there is none, or the service is not a node."""
+    """Return the text of a node's fence marker; "" if there is none, or the service is not a node."""
     if not (data := environment.get("PGDATA")):
         return ""
     marker = PurePosixPath(f"{data}.fence")

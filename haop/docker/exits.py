@@ -25,7 +25,7 @@ _LINGER_SECONDS = 10.0  # the same in threads that are not waited for
 
 
 def exits(containers: Containers, project: str, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
-    """Implements `Runtime.exits` for containers."""
+    """Yield the exits of the services' containers as they happen, for `Runtime.exits`."""
     observer = _Observer(containers, project, names, until)
     threading.Thread(target=observer.run, daemon=True, name="container events").start()
     while not until.is_set():
@@ -143,7 +143,7 @@ class _Observer:
 
 
 def _now() -> str:
-    """The current time in the format of Docker's API."""
+    """Return the current time in the format of Docker's API."""
     return f"{time.time():.6f}"
 
 

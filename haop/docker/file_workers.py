@@ -25,7 +25,7 @@ _STOP_SECONDS = 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Worker:
-    """It runs as root, and can write only to its mounts. Those are given from source to target."""
+    """A container that works on users' files as root, and can write only to its mounts (source to target)."""
 
     name: str
     image: str
@@ -40,7 +40,7 @@ class Worker:
 
 
 def create(containers: Containers, worker: Worker) -> None:
-    """In place of any earlier one."""
+    """Create the worker's container, in place of any earlier one of that name."""
     temporary.remove(containers.client, worker.name)
     mounts, binds = _read_only(worker.read_only), []
     for source, target in worker.writable.items():
@@ -92,7 +92,7 @@ def start(containers: Containers, name: str) -> None:
 
 
 def running_version(containers: Containers, name: str) -> str | None:
-    """None if it does not run."""
+    """Return the version label of a worker's container; None if it does not run."""
     with translate_errors(f"inspect {name}"), suppress(NotFound):
         found = containers.client.inspect_container(name)
         if found["State"]["Running"]:
@@ -101,7 +101,7 @@ def running_version(containers: Containers, name: str) -> str | None:
 
 
 def stop(containers: Containers, name: str) -> None:
-    """Give it a moment to clean up, and remove it."""
+    """Give a worker's container a moment to clean up, and remove it."""
     with translate_errors(f"stop {name}"), suppress(NotFound):
         containers.client.stop(name, timeout=_STOP_SECONDS)
         temporary.remove(containers.client, name)
@@ -118,14 +118,14 @@ def ensure_volume(containers: Containers, name: str, labels: Mapping[str, str]) 
 
 
 def volume_folder(containers: Containers, name: str) -> str | None:
-    """None if there is no such volume."""
+    """Return a volume's folder on Docker's machine; None if there is no such volume."""
     with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
         return str(containers.client.inspect_volume(name)["Mountpoint"])
     return None
 
 
 def has_folder(containers: Containers, image: str, path: str) -> bool:
-    """Whether Docker's machine has it: Docker refuses to create a container with a mount that is missing."""
+    """Return whether Docker's machine has a path: Docker refuses to create a container with a missing mount."""
     host = {"mounts": _read_only({path: "/folder"})}
     with translate_errors(f"look for {path}"):
         try:

@@ -79,7 +79,7 @@ class ContainerFiles:
         self._inspected, self._verified = cache.inspected, cache.verified
 
     def read(self, service: str, path: PurePosixPath) -> bytes | None:
-        """A file of a running or stopped container, including its volumes; None if it does not exist."""
+        """Return a file of a running or stopped container, including its volumes; None if it does not exist."""
         if volume := self.host_volume(service, path):
             with suppress(DirectAccessError):
                 return volume.read(path)
@@ -106,7 +106,7 @@ class ContainerFiles:
         return _until_whole(attempt)
 
     def size(self, service: str, path: PurePosixPath) -> int | None:
-        """The size of a file in bytes; None if it does not exist. Ten times as fast as reading it."""
+        """Return the size of a file in bytes; None if it does not exist. Ten times as fast as reading it."""
         if volume := self.host_volume(service, path):
             with suppress(DirectAccessError):
                 return volume.size(path)
@@ -114,17 +114,17 @@ class ContainerFiles:
         return int(found["size"]) if found else None
 
     def modified(self, service: str, path: PurePosixPath) -> str | None:
-        """The time of a file's last change, as Docker writes it; None if it does not exist."""
+        """Return the time of a file's last change, as Docker writes it; None if it does not exist."""
         found = self._stat(service, path)
         return str(found["mtime"]) if found else None
 
     def link(self, service: str, path: PurePosixPath) -> str | None:
-        """The target of a symbolic link in a container; None if the path is no link."""
+        """Return the target of a symbolic link in a container; None if the path is no link."""
         found = self._stat(service, path)
         return found["linkTarget"] or None if found else None
 
     def links(self, service: str, folder: PurePosixPath) -> Mapping[str, str]:
-        """The symbolic links in a folder of a container, with their targets. The folder must be small."""
+        """Return the symbolic links in a folder of a container, with their targets. The folder must be small."""
 
         def targets(members: Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]) -> Mapping[str, str]:
             return {PurePosixPath(member.name).name: member.linkname for member, _ in members if member.issym()}
@@ -224,7 +224,7 @@ class ContainerFiles:
                 raise HaopError(f"{part} in {service} is a symbolic link", hint=hint)
 
     def host_volume(self, service: str, path: PurePosixPath) -> HostVolume | None:
-        """The volume's folder on this machine that has this path; None if haop cannot access it directly."""
+        """Return the volume's folder on this machine that has this path; None if haop cannot access it directly."""
         container = self._containers.cached_id(service)
         if container and container not in self._inspected and (found := self._containers.inspect(service)):
             self._inspected[container] = found
@@ -236,7 +236,7 @@ class ContainerFiles:
         return volume
 
     def _is_same(self, service: str, volume: HostVolume) -> bool:
-        """Whether that folder is the one that the container uses, also while the container is stopped.
+        """Return whether that folder is the one that the container uses, also while the container is stopped.
 
         Docker mounts a volume with options (a device, NFS) only while a container uses it; otherwise its folder is
         empty. A volume of another driver may be anywhere.
@@ -250,7 +250,7 @@ class ContainerFiles:
         return mount is not None and volume.is_at(mount["mtime"])
 
     def _stat(self, service: str, path: PurePosixPath) -> dict[str, Any] | None:
-        """Docker's metadata of a file or folder in the container; None if it does not exist."""
+        """Return Docker's metadata of a file or folder in the container; None if it does not exist."""
         with translate_errors(f"read {path} in {service}"):
             client, container = self._containers.client, self._containers.id(service)
             url = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
@@ -264,7 +264,7 @@ class ContainerFiles:
             return {**archive.stat} if archive else None
 
     def read_chunks(self, service: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read.
+        """Yield the bytes of a file from an offset on; nothing if it does not exist. Docker sends only what is read.
 
         Raises:
             HaopError: a large file was cut short. It cannot be read again: the caller has its first bytes.
@@ -306,7 +306,7 @@ class ContainerFiles:
             _until_whole(lambda: put(self._packed(service, paths, folder.name)))
 
     def _packed(self, service: str, paths: Sequence[PurePosixPath], folder: str) -> Generator[bytes, None, None]:
-        """A tar stream of a folder with these files, created while they are read. The folder gets their owner."""
+        """Yield a tar stream of a folder with these files, created while they are read. The folder gets their owner."""
         for path in paths:
             with self._archive(service, path) as archive:
                 if archive:
@@ -315,7 +315,7 @@ class ContainerFiles:
 
     @contextmanager
     def _archive(self, service: str, path: PurePosixPath) -> Iterator[_Archive | None]:
-        """None if the path does not exist."""
+        """Yield a path of a container as Docker's tar stream; None if the path does not exist."""
         client = self._containers.client
         url = f"{client.base_url}/v{client.api_version}/containers/{self._containers.id(service)}/archive"
         with translate_errors(f"read {path} in {service}"):
@@ -373,7 +373,7 @@ def _members(archive: tarfile.TarFile) -> Iterator[tuple[tarfile.TarInfo, IO[byt
 
 
 def packed(contents: Mapping[PurePosixPath, str]) -> bytes:
-    """A tar archive with these files, all from one folder."""
+    """Return a tar archive with these files, all from one folder."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for path, text in contents.items():

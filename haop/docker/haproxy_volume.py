@@ -24,14 +24,17 @@ sync -f .
 
 
 def is_filled(containers: Containers, volume: str) -> bool:
-    """Whether the volume has the HAProxy of this haop."""
+    """Return whether the volume has the HAProxy of this haop."""
     if not volumes.exists(containers.client, volume):
         return False
     return helpers.read_volume(containers, volume, _VERSION) == _own_image().encode()
 
 
 def is_mounted_filled(containers: Containers, volume: str, service: str) -> bool:
-    """Like `is_filled`, but through that service instead of a temporary container; False if it does not run."""
+    """Return whether the volume that a service mounts has the HAProxy of this haop; False if it does not run.
+
+    Unlike `is_filled`, this needs no temporary container.
+    """
     found = containers.inspect(service)
     if not (found and found["State"]["Running"]):
         return False

@@ -204,7 +204,7 @@ def _start_attached(containers: Containers, container_id: str) -> Iterator[tuple
 
 @contextmanager
 def idle(containers: Containers, image: str, purpose: str, network: str) -> Iterator[tuple[str, str]]:
-    """A container for `run_in`; yields its ID and its address. If haop is killed, it ends by itself."""
+    """Start an idle container for `run_in`, and yield its ID and its address. If haop is killed, it ends by itself."""
     client, name = containers.client, f"{containers.project}-{purpose}"
     host = {"network_mode": network, "cap_drop": ["ALL"], "auto_remove": True}
     with temporary.named(client, name):
@@ -222,14 +222,14 @@ def run_in(containers: Containers, container: str, argv: Sequence[str], variable
 
 
 def is_running(containers: Containers, container: str) -> bool:
-    """Whether any container exists and runs."""
+    """Return whether the given container, of any project, exists and runs."""
     with translate_errors(f"inspect {container}"), suppress(NotFound):
         return bool(containers.client.inspect_container(container)["State"]["Running"])
     return False
 
 
 def users_of(containers: Containers, container: str) -> list[str]:
-    """The user that any container starts as, and the uids of its processes."""
+    """Return the user that the given container, of any project, starts as, and the uids of its processes."""
     client, users = containers.client, []
     with translate_errors("list the processes of a container"), suppress(APIError):  # it does not run
         users.append(client.inspect_container(container)["Config"]["User"].partition(":")[0])
@@ -238,7 +238,7 @@ def users_of(containers: Containers, container: str) -> list[str]:
 
 
 def labelled(containers: Containers, label: str) -> dict[str, dict[str, str]]:
-    """The containers with that label, of any project, each with all its labels."""
+    """Return the containers with that label, of any project, each with all its labels."""
     with translate_errors("list containers"):
         return {each["Id"]: each["Labels"] for each in containers.client.containers(all=True, filters={"label": label})}
 
@@ -249,7 +249,7 @@ def remove_labelled(containers: Containers, label: str) -> None:
 
 
 def last_lines(containers: Containers, container: str) -> list[str]:
-    """The last errors in the log of any container, or else its last lines."""
+    """Return the last errors in the log of the given container, of any project, or else its last lines."""
     with translate_errors(f"read the log of {container}"), suppress(APIError):
         lines = containers.client.logs(container, tail=50).decode(errors="replace").splitlines()
         chosen = [line for line in lines if "FATAL" in line and "database system is" not in line] or lines
@@ -258,7 +258,7 @@ def last_lines(containers: Containers, container: str) -> list[str]:
 
 
 def is_writable(containers: Containers, image: str, device: str, target: str) -> bool:
-    """Whether the host has the device, and the image's user postgres may write it. It is not opened."""
+    """Return whether the host has the device, and the image's user postgres may write it. It is not opened."""
     client = containers.client
     host = {"devices": [f"{device}:{target}"], "cap_drop": ["ALL"]}
     with (
@@ -273,7 +273,7 @@ def is_writable(containers: Containers, image: str, device: str, target: str) ->
 
 
 def read_volume(containers: Containers, volume: str, path: str) -> bytes | None:
-    """A file of a volume that no container may use any more; None if it does not exist.
+    """Return a file of a volume that no container may use any more; None if it does not exist.
 
     Docker gives access to files only through a container. It is never started, so any image will do.
     """
@@ -316,7 +316,10 @@ def ensure_network(containers: Containers, name: str) -> None:
 
 
 def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:
-    """The names in a folder of Docker's machine. Docker creates a missing one, because it is the source of a mount."""
+    """Create a folder on Docker's machine if it is missing, and return the names in it.
+
+    Docker creates the folder, because it is the source of a mount.
+    """
     listing = run_isolated(
         containers,
         image,

@@ -27,7 +27,7 @@ _VOLUMES = "HAOP_VOLUMES"  # in the guard's container: the folder with the nodes
 
 
 def _bind_mounts(prefix: str) -> list[str]:
-    """The kernel's lines on the mounts below a folder; each has the present path of its source."""
+    """Return the kernel's lines on the mounts below a folder; each has the present path of its source."""
     lines = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace").splitlines()
     return [line for line in lines if f" {prefix}/" in line]
 
@@ -36,7 +36,7 @@ _first_bind_mounts = cache(_bind_mounts)
 
 
 def are_mounted() -> bool:
-    """Whether this process runs in the guard's container, which has the nodes' volumes."""
+    """Return whether this process runs in the guard's container, which has the nodes' volumes."""
     return _VOLUMES in os.environ
 
 
@@ -54,7 +54,7 @@ class HostVolume:
 
     @classmethod
     def of(cls, container: Mapping[str, Any], path: PurePosixPath) -> "HostVolume | None":
-        """The volume of a container that has this path; None if its folder is not accessible."""
+        """Return the volume of a container that has this path; None if its folder is not accessible."""
         inside = [found for found in container["Mounts"] if path.is_relative_to(found["Destination"])]
         mount = max(inside, key=lambda found: len(found["Destination"]), default=None)
         if not mount:
@@ -71,7 +71,7 @@ class HostVolume:
         return cls(source, PurePosixPath(mount["Destination"]), mount.get("Name", ""))
 
     def is_at(self, modified: str) -> bool:
-        """Whether the folder's mtime matches Docker's: another Docker may have a volume with the same name.
+        """Return whether the folder's mtime matches Docker's: another Docker may have a volume with the same name.
 
         Args:
             modified: the modification time of the mount, from Docker.
@@ -80,19 +80,19 @@ class HostVolume:
         return abs(Path(self.source).stat().st_mtime - expected) < 1e-5
 
     def read(self, path: PurePosixPath) -> bytes | None:
-        """The content of a file; None if it does not exist."""
+        """Return the content of a file; None if it does not exist."""
         with _direct_access(), self._opened(path) as file:
             return None if file is None else files.whole(iter(lambda: os.read(file, _CHUNK), b""), path)
 
     def read_chunks(self, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The chunks of a file from an offset on; nothing if it does not exist."""
+        """Yield the chunks of a file from an offset on; nothing if it does not exist."""
         with _direct_access(), self._opened(path) as file:
             if file is not None:
                 os.lseek(file, offset, os.SEEK_SET)
                 yield from iter(lambda: os.read(file, _CHUNK), b"")
 
     def size(self, path: PurePosixPath) -> int | None:
-        """The size of a file in bytes; any number for a folder; None if the path does not exist."""
+        """Return the size of a file in bytes; any number for a folder; None if the path does not exist."""
         with _direct_access():
             try:
                 with self._folder(path.parent) as folder:
@@ -103,7 +103,7 @@ class HostVolume:
         return found.st_size
 
     def folder_status(self, path: PurePosixPath) -> tuple[os.stat_result, os.statvfs_result]:
-        """The status of a folder, and that of its file system."""
+        """Return the status of a folder, and that of its file system."""
         with _direct_access(), self._folder(path) as folder:
             return os.fstat(folder), os.fstatvfs(folder)
 

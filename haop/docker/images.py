@@ -13,12 +13,15 @@ NAME = "io.haop.image"  # the label of a container that was created from an ID
 
 
 def name_of(config: Mapping[str, Any]) -> str:
-    """The name by which a container with this `Config` has asked for its image."""
+    """Return the name by which a container with this `Config` has asked for its image."""
     return str((config.get("Labels") or {}).get(NAME) or config["Image"])
 
 
 def recover(containers: Containers, name: str, image: str) -> str | None:
-    """A reference to exactly the image with this ID; None if it is gone. It gets its name back if no image has that."""
+    """Return a reference to exactly the image with this ID; None if it is gone.
+
+    It gets its name back if no image has that.
+    """
     named = containers.image_id(name)
     if named == image:
         return name
@@ -31,6 +34,6 @@ def recover(containers: Containers, name: str, image: str) -> str | None:
 
 
 def nearest(containers: Containers, container: Mapping[str, Any]) -> str:
-    """The image of an inspected container; if that is gone, its name."""
+    """Return the image of an inspected container; if that is gone, its name."""
     name = name_of(container["Config"])
     return recover(containers, name, container["Image"]) or name

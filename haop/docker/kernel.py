@@ -19,7 +19,7 @@ _GROUPS = "/sys/fs/cgroup"
 
 
 def init_pidfd(container: Mapping[str, Any]) -> int | None:
-    """A pidfd of the container's init process; None if it has none, or it is not visible.
+    """Return a pidfd of the container's init process; None if it has none, or it is not visible.
 
     When the init process has exited, the kernel has killed every other process of the container.
 
@@ -40,7 +40,7 @@ def init_pidfd(container: Mapping[str, Any]) -> int | None:
 
 
 def is_visible(container: Mapping[str, Any]) -> bool:
-    """Whether a container's processes are visible to this kernel."""
+    """Return whether a container's processes are visible to this kernel."""
     if (descriptor := init_pidfd(container)) is None:
         return False
     os.close(descriptor)
@@ -48,7 +48,7 @@ def is_visible(container: Mapping[str, Any]) -> bool:
 
 
 def in_shared_cgroup(container: Mapping[str, Any]) -> bool:
-    """Whether a container is in the cgroup `/docker`, where all containers together get the CPU share of one program.
+    """Return whether a container is in the cgroup `/docker`, where all together get the CPU share of one program.
 
     That is the default of Docker's driver `cgroupfs` (dockerd's manual, "Default cgroup parent"). False if the
     container is not visible.
@@ -60,7 +60,10 @@ def in_shared_cgroup(container: Mapping[str, Any]) -> bool:
 
 
 def has_processes(container: str) -> bool:
-    """Whether the container with this ID may have a process. Meaningful only if container processes are visible."""
+    """Return whether the container with this ID may have a process.
+
+    Meaningful only if container processes are visible.
+    """
     try:
         return any(_processes(container))
     except OSError:  # out of memory or file descriptors: that does not prove an exit
@@ -85,7 +88,7 @@ def kill(container: str) -> None:
 
 
 def is_frozen(process: int, container: str) -> bool:
-    """Whether a process belongs to the container and its cgroup is frozen, as by `docker pause`."""
+    """Return whether a process belongs to the container and its cgroup is frozen, as by `docker pause`."""
     try:
         state = files.read_kernel_file(_cached_freezer(process, container))
     except OSError:  # out of memory or file descriptors: the failure is not cached
@@ -99,7 +102,7 @@ def _cached_freezer(process: int, container: str) -> str:
 
 
 def _freezer(process: int) -> Path | None:
-    """The file with the freezer state of a process's cgroup: v1 if present, else v2."""
+    """Return the file with the freezer state of a process's cgroup: v1 if present, else v2."""
     paths = _paths(process)
     if "freezer" in paths:
         return Path(f"{_GROUPS}/freezer{paths['freezer']}/freezer.state")
@@ -107,7 +110,7 @@ def _freezer(process: int) -> Path | None:
 
 
 def _paths(process: int) -> dict[str, str]:
-    """The cgroup paths of a process, by controller; the key for cgroup v2 is empty."""
+    """Return the cgroup paths of a process, by controller; the key for cgroup v2 is empty."""
     return dict(line.split(":", 2)[1:] for line in os.fsdecode(_groups(process)).split("\n") if line)
 
 
@@ -117,7 +120,10 @@ def _processes(container: str) -> Iterator[int]:
 
 
 def belongs_to(process: int, container: str) -> bool:
-    """Whether a process belongs to the container: with every driver, its cgroup path contains the container ID."""
+    """Return whether a process belongs to the container.
+
+    With every driver, its cgroup path contains the container ID.
+    """
     try:
         return container.encode() in _groups(process)
     except OSError:

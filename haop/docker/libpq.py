@@ -11,5 +11,5 @@ VARIABLES = (
 
 
 def with_only(given: Collection[str], argv: Sequence[str]) -> tuple[str, ...]:
-    """A command that runs `argv` without libpq's variables, except for those that the caller gives to it."""
+    """Return a command that runs `argv` without libpq's variables, except for those that the caller gives to it."""
     return ("env", *(f"-u{name}" for name in (*VARIABLES, "PGOPTIONS") if name not in given), *argv)

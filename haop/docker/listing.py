@@ -17,17 +17,17 @@ Entry: TypeAlias = dict[str, Any]
 
 
 def running(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:
-    """Those that still run; this includes a container that is paused, or waits for a restart."""
+    """Return the listed containers that still run, are paused, or wait for a restart."""
     return [entry for entry, details in inspected(client, listed) if details["State"]["Running"]]
 
 
 def existing(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:
-    """Those that are neither removed nor being removed."""
+    """Return the listed containers that are neither removed nor being removed."""
     return [entry for entry, details in inspected(client, listed) if details["State"]["Status"] != "removing"]
 
 
 def inspected(client: docker.APIClient, listed: Iterable[Entry]) -> Iterator[tuple[Entry, dict[str, Any]]]:
-    """Each entry with its details, unless the container is gone."""
+    """Pair each listed container with its details, unless the container is gone."""
     for entry in listed:
         with translate_errors("inspect a container"), suppress(NotFound):
             yield entry, client.inspect_container(entry["Id"])

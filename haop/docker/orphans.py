@@ -13,7 +13,7 @@ _VOLUME = "com.docker.compose.volume"
 
 
 def find(containers: Containers, project: str) -> set[str]:
-    """The services of a project that have a container or a volume of this cluster."""
+    """Return the services of a project that have a container or a volume of this cluster."""
     containers.check_all()
     mine = f"{_PROJECT}={project}"
     with translate_errors("list containers and volumes"):
@@ -28,28 +28,28 @@ def find(containers: Containers, project: str) -> set[str]:
 
 
 def internal(containers: Containers) -> set[str]:
-    """The services that haop has added to the stack by itself."""
+    """Return the services that haop has added to the stack by itself."""
     labels = [f"{_PROJECT}={containers.project}", INTERNAL, "com.docker.compose.oneoff=False"]
     with translate_errors("list containers"):
         return {c["Labels"][_SERVICE] for c in containers.client.containers(all=True, filters={"label": labels})}
 
 
 def projects_with(containers: Containers, volume: str) -> set[str]:
-    """The projects of all clusters that have a volume of this name."""
+    """Return the projects of all clusters that have a volume of this name."""
     with translate_errors("list volumes"):
         found = containers.client.volumes(filters={"label": [f"{_VOLUME}={volume}", IDENTITY]})["Volumes"] or []
     return {each["Labels"][_PROJECT] for each in found}
 
 
 def volumes(containers: Containers) -> frozenset[tuple[str, str]]:
-    """The volumes of this cluster, each with the time of its creation."""
+    """Return the volumes of this cluster, each with the time of its creation."""
     with translate_errors("list volumes"):
         found = containers.client.volumes(filters={"label": f"{IDENTITY}={containers.identity}"})["Volumes"] or []
     return frozenset((volume["Name"], volume["CreatedAt"]) for volume in found)
 
 
 def former_name(containers: Containers, identity: str, project: str) -> str | None:
-    """The former project name of this cluster's volumes, if its name in `haop.toml` was changed; else None."""
+    """Return the former project name of this cluster's volumes, if its name in `haop.toml` was changed; else None."""
     with translate_errors("list volumes"):
         volumes = containers.client.volumes(filters={"label": f"{IDENTITY}={identity}"})["Volumes"] or []
     return next((name for v in volumes if (name := v["Labels"].get(_PROJECT, project)) != project), None)

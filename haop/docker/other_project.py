@@ -69,12 +69,15 @@ def opened(name: str) -> Iterator[OtherProject]:
 
 
 def runs(listed: Mapping[str, Any]) -> bool:
-    """Whether a container of Docker's list runs, or is about to."""
+    """Return whether a container of Docker's list runs, or is about to."""
     return listed["State"] in _RUNNING
 
 
 def image_name(client: docker.APIClient, listed: Mapping[str, Any]) -> str:
-    """The name by which a container has asked for its image. Docker's list has an ID once that name has moved."""
+    """Return the name by which a container has asked for its image.
+
+    Docker's list has an ID once that name has moved.
+    """
     if not listed["Image"].startswith("sha256:"):
         return str(listed["Image"])
     with translate_errors("inspect a container"):
@@ -82,7 +85,7 @@ def image_name(client: docker.APIClient, listed: Mapping[str, Any]) -> str:
 
 
 def stop_order(containers: Sequence[Container]) -> list[list[Container]]:
-    """Groups that may stop together; each container comes before those on which it depends."""
+    """Return the containers in groups that may stop together; each comes before those on which it depends."""
     groups, left = [], [*containers]
     while left:
         needed = {name for each in left for name in each.needs}

@@ -12,13 +12,13 @@ from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.docker.volumes import INTERNAL
 
-_KEEPER = "io.haop.keeper"
+_PLACEHOLDER = "io.haop.keeper"
 _IDLE = ("sleep", str(2**31 - 1))  # not every BusyBox knows `infinity`
 _NOBODY = "65534:65534"
 
 
 def start(containers: Containers, services: Mapping[str, Mapping[str, Any]], volumes: Collection[str]) -> None:
-    """Start keepers in place of any earlier ones.
+    """Start placeholder containers in place of any earlier ones.
 
     Args:
         containers: the stack's containers.
@@ -35,24 +35,27 @@ def start(containers: Containers, services: Mapping[str, Mapping[str, Any]], vol
             if number == 1:
                 first, *others = sorted(filter(containers.network_id, networks)) or ["none"]
                 host = {"network_mode": first, "binds": _binds(containers, mounted)}
-                keeper = _create(containers, number, image, host)
+                placeholder = _create(containers, number, image, host)
                 for network in others:
-                    client.connect_container_to_network(keeper, network)
+                    client.connect_container_to_network(placeholder, network)
             else:
-                keeper = _create(containers, number, image, {})
-            client.start(keeper)
+                placeholder = _create(containers, number, image, {})
+            client.start(placeholder)
 
 
 def exist(containers: Containers) -> bool:
-    return bool(helpers.labelled(containers, f"{_KEEPER}={containers.identity}"))
+    return bool(helpers.labelled(containers, f"{_PLACEHOLDER}={containers.identity}"))
 
 
 def remove(containers: Containers) -> None:
-    helpers.remove_labelled(containers, f"{_KEEPER}={containers.identity}")
+    helpers.remove_labelled(containers, f"{_PLACEHOLDER}={containers.identity}")
 
 
 def _binds(containers: Containers, others: Collection[str]) -> list[str]:
-    """Only existing volumes: Docker would create a missing one empty."""
+    """Return read-only mounts of the cluster's volumes and of `others`, if they exist.
+
+    Docker would create a missing volume empty.
+    """
     return [
         f"{volume['Name']}:/kept/{volume['Name']}:ro"
         for volume in containers.client.volumes()["Volumes"] or ()
@@ -61,7 +64,10 @@ def _binds(containers: Containers, others: Collection[str]) -> list[str]:
 
 
 def _create(containers: Containers, number: int, image: str, host: Mapping[str, Any]) -> str:
-    """As an internal service that `haop.toml` does not name, so `haop up` and `haop down` remove it."""
+    """Create a placeholder container, and return its ID.
+
+    It is an internal service that `haop.toml` does not name, so `haop up` and `haop down` remove it.
+    """
     service = f"haop_keeper_{number}"
     return temporary.create(
         containers.client,
@@ -85,6 +91,6 @@ def _create(containers: Containers, number: int, image: str, host: Mapping[str, 
             "wud.watch": "false",
             IDENTITY: containers.identity,
             INTERNAL: "true",
-            _KEEPER: containers.identity,
+            _PLACEHOLDER: containers.identity,
         },
     )

@@ -24,7 +24,7 @@ class RulesRemoved(PortNotPublished):
 
 
 def classify(answer: str) -> type[PortNotPublished] | None:
-    """The error for Docker's answer to a start; None if that is not about a port."""
+    """Return the error for Docker's answer to a start; None if that is not about a port."""
     if _NO_CHAIN in answer:
         return RulesRemoved
     return PortInUse if _IN_USE.search(answer) else None

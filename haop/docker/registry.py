@@ -19,7 +19,7 @@ _DENIED = re.compile(r"pull access denied|access to the resource is denied")
 
 
 def tag_of(reference: str) -> str | None:
-    """The reference without its digest; None if it names no tag.
+    """Return the reference without its digest; None if it names no tag.
 
     >>> tag_of("postgres:17@sha256:01"), tag_of("host:5000/postgres@sha256:01"), tag_of("postgres")
     ('postgres:17', None, 'postgres:latest')
@@ -29,7 +29,7 @@ def tag_of(reference: str) -> str | None:
 
 
 def published_digest(client: docker.APIClient, name: str, image: str, engine: str | None = None) -> str | None:
-    """The digest of an image in the repository of `name`; None if it did not come from there.
+    """Return the digest of an image in the repository of `name`; None if it did not come from there.
 
     The containerd store and Podman also give a digest to an image that was built here. Then only the registry can
     tell; a pull by digest transfers nothing, and cannot get a stranger's image of that name. `engine` is the address
@@ -57,7 +57,7 @@ def published_digest(client: docker.APIClient, name: str, image: str, engine: st
 
 
 def pullable_digest(client: docker.APIClient, name: str, image: str, engine: str | None = None) -> str | None:
-    """The `published_digest`, or None if that is unknown: for a caller that can send the image instead."""
+    """Return the `published_digest`, or None if that is unknown: for a caller that can send the image instead."""
     try:
         return published_digest(client, name, image, engine)
     except CommandFailed:
@@ -82,7 +82,10 @@ def transfer(
 
 
 def _is_absent(repository: str, output: str) -> bool:
-    """A name without a registry, as of a local build, means Docker Hub. That denies access to what does not exist."""
+    """Return whether Docker's output means that no registry has the image.
+
+    A name without a registry, as of a local build, means Docker Hub. That denies access to what does not exist.
+    """
     is_default = resolve_repository_name(repository)[0] == INDEX_NAME
     is_local = repository.startswith("localhost/")  # Podman's name for a build
     return bool(is_local or _ABSENT.search(output) or (is_default and _DENIED.search(output)))

@@ -16,7 +16,7 @@ _REPLACES = "com.docker.compose.replace"
 
 
 def stop_requests(project: str, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
-    """Implements `Runtime.stop_requests` for nodes, whose stop signal is SIGINT."""
+    """Yield each request to start, stop or replace a named node's container. The nodes' stop signal is SIGINT."""
     filters = {"label": [f"{_PROJECT}={project}"], "event": ["create", "kill", "start"]}
     with closing(connect()) as client, translate_errors("read Docker's events"):  # a stream blocks its connection
         stream = client.events(decode=True, filters=filters)
@@ -33,8 +33,11 @@ def stop_requests(project: str, names: Sequence[str], until: threading.Event) ->
                 yield name, Request.REPLACE
 
 
-def guest_requests(cluster: str, until: threading.Event) -> Iterator[tuple[Request, datetime]]:
-    """The same for the endpoint in an application's project, with their times. The first start may be none."""
+def adopted_service_requests(cluster: str, until: threading.Event) -> Iterator[tuple[Request, datetime]]:
+    """Yield each request to start or stop the adopted service, with its time.
+
+    The first item is always a start, although there may have been none.
+    """
     filters = {"label": [f"{GUEST}={cluster}", "com.docker.compose.oneoff=False"], "event": ["kill", "start"]}
     with closing(connect()) as client, translate_errors("read Docker's events"):
         stream = client.events(decode=True, filters=filters)

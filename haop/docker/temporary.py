@@ -29,7 +29,7 @@ def container(
     keep_volumes: bool = False,
     **settings: Any,
 ) -> Iterator[str]:
-    """`create` a container, and remove it afterwards; its anonymous volumes too, unless `keep_volumes`."""
+    """Create a container for the block, and remove it afterwards; its anonymous volumes too, unless `keep_volumes`."""
     created = create(client, image, argv, host, **settings)
     try:
         yield created
@@ -40,7 +40,7 @@ def container(
 
 @contextmanager
 def named(client: docker.APIClient, name: str) -> Iterator[None]:
-    """For a block that creates a container of this name itself, as with `docker compose run`."""
+    """Remove the container of this name before and after a block that creates it, as with `docker compose run`."""
     remove(client, name)  # of a haop that was killed
     try:
         yield

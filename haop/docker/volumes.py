@@ -21,7 +21,7 @@ INTERNAL = "io.haop.internal"  # the label of a container that haop adds and rem
 
 
 def users(client: docker.APIClient, volume: str, *, besides: str | None = None) -> list[dict[str, Any]]:
-    """The running containers that mount a volume or a folder of this machine.
+    """Return the running containers that mount a volume or a folder of this machine.
 
     This includes containers that mount the volume's folder, or one below it, by its path; but not the guard, nor
     the container with the ID `besides`.
@@ -32,7 +32,7 @@ def users(client: docker.APIClient, volume: str, *, besides: str | None = None) 
 def writers(
     client: docker.APIClient, volume: str, *, stopped: bool = False, besides: str | None = None
 ) -> list[dict[str, Any]]:
-    """The `users` that can write there; with `stopped`, also those that do not run.
+    """Return the running containers that can write to a volume or folder; with `stopped`, also the stopped ones.
 
     No server runs on a read-only mount, so only these are ever in the way.
     """
@@ -40,7 +40,10 @@ def writers(
 
 
 def readers(client: docker.APIClient, volume: str) -> list[dict[str, Any]]:
-    """The containers that mount it read-only, or a folder above it. A backup job is stopped most of the time."""
+    """Return the containers that mount a volume read-only, or a folder above it.
+
+    Stopped containers count: a backup job is stopped most of the time.
+    """
     return _with_mount(client, volume, _only_reads, stopped=True, besides=None)
 
 
@@ -62,7 +65,7 @@ def _with_mount(
 
 
 def _folder(client: docker.APIClient, volume: str) -> str:
-    """The volume's folder on Docker's machine; "" if unknown."""
+    """Return the volume's folder on Docker's machine; "" if unknown."""
     if volume.startswith("/"):
         return volume
     with suppress(APIError):  # there is no volume with that name, or the name is invalid
@@ -85,7 +88,7 @@ def _only_reads(mount: Mapping[str, Any], volume: str, folder: str) -> bool:
 
 
 def servers(client: docker.APIClient, volume: str) -> list[dict[str, Any]]:
-    """The containers that run PostgreSQL on a volume; a backup that only reads it does not count."""
+    """Return the containers that run PostgreSQL on a volume; a backup that only reads it does not count."""
     return [container for container in writers(client, volume) if _runs_postgres(client, container["Id"])]
 
 
@@ -101,7 +104,7 @@ def _runs_postgres(client: docker.APIClient, container: str) -> bool:
 
 
 def exists(client: docker.APIClient, volume: str) -> bool:
-    """Whether the volume or folder exists."""
+    """Return whether the volume or folder exists."""
     if volume.startswith("/"):
         return Path(volume).is_dir()
     with translate_errors(f"inspect the volume {volume}"):
@@ -113,7 +116,7 @@ def exists(client: docker.APIClient, volume: str) -> bool:
 
 
 def hint_without_volume(node: str) -> str:
-    """For a node whose adopted volume is not on this machine."""
+    """Return the hint for a node whose adopted volume is not on this machine."""
     return Hint(
         "if all nodes are lost: haop up --from-backup; on a second machine: haop follow ssh://USER@HOST/FOLDER; "
         f"else restore the volume, or remove `volume` from {node} in haop.toml: {node} then gets a new one",

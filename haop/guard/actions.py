@@ -64,7 +64,7 @@ class Actions:
                 self._record("guard late start", "done", None, detail, time.monotonic())
 
     def inspect(self, name: str, *, silent: bool, primary: WalPosition | None) -> Inspection:
-        """The runtime's state of a node; also the state of its files if the node runs but does not answer.
+        """Return the runtime's state of a node; also the state of its files if the node runs but does not answer.
 
         Args:
             name: the node's name.
@@ -154,7 +154,7 @@ class Actions:
         self._record("guard restart", "done", name, why, started_at)
 
     def finish_rejoin(self, name: str, seconds: float) -> None:
-        """The node streams again: drop the replication slots from its time as primary."""
+        """Drop the replication slots that a node, which streams again, has from its time as primary."""
         detail = self._operations.finish_rejoin(name, SYSTEM_CLOCK.now() - timedelta(seconds=seconds))
         if planned_work.running_command(self._cluster.project) != planned_work.PROMOTE:  # that has its own message
             self._record("guard repaired", "done", name, detail, time.monotonic() - seconds)
@@ -184,7 +184,10 @@ class Actions:
         self._record("guard reinstate", "done", node, why, started_at, loss=loss)
 
     def sync_check_is_due(self, state: str, unconfirmed: Mapping[str, float], now: float) -> bool:
-        """Whether a check is due: the sync state changed, a standby stopped confirming, or the interval has passed."""
+        """Return whether a check of the synchronous standbys is due.
+
+        It is due if the sync state changed, a standby stopped confirming, or the interval has passed.
+        """
         if not self._cluster.project.spec.synchronous:
             return False
         before, checked, changed = self._sync_check
@@ -203,7 +206,7 @@ class Actions:
             self._record("guard sync", "done", None, change, now)
 
     def system_identifier(self, node: str) -> str:
-        """PostgreSQL's system identifier of a node, from its files; "" if that cannot be read."""
+        """Return PostgreSQL's system identifier of a node, from its files; "" if that cannot be read."""
         return self._operations.system_identifier(node)
 
     def report_lost_wal(self, before: WalPosition, now: WalPosition, why: str) -> None:

@@ -43,12 +43,12 @@ def is_followed(project: Project) -> bool:
 
 
 def stopped_at(project: Project) -> datetime | None:
-    """When the nodes were stopped with the stack; None if they have been started since."""
+    """Return when the nodes were stopped with the stack; None if they have been started since."""
     return datetime.fromisoformat(words[0]) if (words := _read(project)) else None
 
 
 def complete_nodes(project: Project) -> list[str]:
-    """The nodes that had every commit at that stop."""
+    """Return the nodes that had every commit when they were stopped with the application's stack."""
     return _read(project)[1:]
 
 
@@ -57,16 +57,16 @@ def forget(project: Project) -> None:
 
 
 def why_incomplete(cluster: Cluster, node: str) -> str | None:
-    """Why the adopted volume of a stopped node may lack commits; None if nothing says so."""
+    """Return why the adopted volume of a stopped node may lack commits; None if nothing says so."""
     content = cluster.runtime.containers(node).files.read(node, _note(cluster))
     return None if content is None else content.decode(errors="replace").strip().partition("\n")[0]
 
 
 def follow(cluster: Cluster, until: threading.Event) -> None:
-    """Run until the event is set or Docker stops."""
-    from haop.docker.stop_requests import guest_requests  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    """Stop and start the nodes with the application's stack, until the event is set or Docker stops."""
+    from haop.docker.stop_requests import adopted_service_requests  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    for request, at in guest_requests(cluster.project.spec.name, until):
+    for request, at in adopted_service_requests(cluster.project.spec.name, until):
         if request is Request.START:
             _start(cluster)
         elif cluster.project.spec.application.stops_nodes and not until.wait(_ENGINE_SECONDS):
@@ -84,7 +84,10 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
 
 @contextmanager
 def _after_commands(project: Project) -> Iterator[None]:
-    """A running command could start nodes on a volume that is said to be at rest, and has its own order of starts."""
+    """Wait until no command of haop runs, and hold the guard's action lock during the block.
+
+    A running command could start nodes on a volume that is said to be at rest, and has its own order of starts.
+    """
     wait_until(
         lambda: not locks.command(project), deadline=_ACTION_SECONDS, pause=0.2, waiting_for="a command of haop to end"
     )
@@ -93,7 +96,7 @@ def _after_commands(project: Project) -> Iterator[None]:
 
 
 def _runs_since(cluster: Cluster, at: datetime) -> bool:
-    """Whether the endpoint runs, and was started after that time."""
+    """Return whether the endpoint runs, and was started after that time."""
     found = cluster.runtime.containers(_ENDPOINT).inspect(_ENDPOINT)
     return bool(found and found["State"]["Running"] and datetime.fromisoformat(found["State"]["StartedAt"]) > at)
 
@@ -101,7 +104,7 @@ def _runs_since(cluster: Cluster, at: datetime) -> bool:
 def _stop(cluster: Cluster, at: datetime) -> str | None:
     """Stop the sidecars, the primary, and the standbys once they have its WAL.
 
-    The link goes on: it serves the copy of the files, and without it the follower would take this machine for lost.
+    The link goes on: it serves the file sync, and without it the follower would take this machine for lost.
 
     Returns:
         The result, as a sentence; None if the endpoint has been started again since it was asked to stop.
@@ -141,7 +144,10 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
 
 
 def _stop_primary(cluster: Cluster, name: str) -> None:
-    """Its shutdown must not wait for a follower. The services of the other features have stopped already."""
+    """Stop the primary within the hooks of a planned stop.
+
+    Its shutdown must not wait for a follower. The services of the other features have stopped already.
+    """
     with ExitStack() as hooks:
         for feature in features(of_follower=True):
             hook = feature.around_planned_stop(cluster, ignore_event, force=True, cancellable=False)
@@ -150,7 +156,7 @@ def _stop_primary(cluster: Cluster, name: str) -> None:
 
 
 def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
-    """Whether a running standby has flushed the shutdown checkpoint of the stopped primary."""
+    """Return whether a running standby has flushed the shutdown checkpoint of the stopped primary."""
     assert cluster.runtime.data
     with suppress(HaopError), cluster.connected(standby) as connection:  # the caller reports an incomplete volume
         found = control.parse(cluster.runtime.data.read(primary, control.PATH) or b"")
@@ -163,10 +169,10 @@ def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
 
 
 def _start(cluster: Cluster) -> None:
-    """Once the endpoint runs again, start what was stopped with it, and connect the nodes to its project's networks."""
+    """Start what was stopped with the adopted service, and connect the nodes to the application's networks."""
     project, runtime = cluster.project, cluster.runtime
     since = stopped_at(project)
-    if not since and runtime.is_kept():  # the record was lost with the home
+    if not since and runtime.is_kept():  # the record was lost with the state directory
         since = datetime.fromtimestamp(0, UTC)
     if not since:
         if project.spec.compose.networks and not guard_hold.reason(project):
@@ -198,7 +204,10 @@ def _start(cluster: Cluster) -> None:
 
 
 def _may_run(project: Project, name: str) -> bool:
-    """A superseded machine must write no backups. Asked before each start: the link may just have learnt of it."""
+    """Return whether the guard may start the named service.
+
+    A demoted machine must write no backups. Asked before each start: the link may just have learnt of it.
+    """
     if any(name in feature.late_sidecars for feature in features()) and backups_await_up(project):
         return False
     return name in project.spec.as_follower().sidecars or has_its_role(project)

@@ -30,7 +30,7 @@ class Installed:
 
 
 def starter(project: Project) -> Starter | None:
-    """What starts this project's guard at boot. An entry for a haop that was removed starts nothing."""
+    """Return what starts this project's guard at boot. An entry for a haop that was removed starts nothing."""
     if project.spec.guard_is_service:
         return "docker"
     found = _installed(project)
@@ -41,7 +41,7 @@ def starter(project: Project) -> Starter | None:
 
 
 def install_command(project: Project) -> str:
-    """The command for a guard without a starter. haop does not overwrite a unit with other content."""
+    """Return the command that makes the guard start at boot. haop does not overwrite a unit with other content."""
     return _REINSTALL if systemd.enabled_unit(project) else "haop guard install"
 
 
@@ -52,7 +52,7 @@ def _installed(project: Project) -> Starter | None:
 
 
 def obstacle(project: Project) -> tuple[str, str] | None:
-    """Why no guard would start at boot, and what to do; None if one would."""
+    """Return why no guard would start at boot, and what to do; None if one would."""
     if project.spec.guard_is_service:
         return None
     if not (found := _installed(project)):
@@ -140,7 +140,7 @@ def uninstall(project: Project) -> str | None:
 
 
 def should_offer(project: Project) -> bool:
-    """Whether `haop up` asks: once for each project, and only if the machine has a way."""
+    """Return whether `haop up` offers to start the guard at boot: once for each project, if the machine has a way."""
     if project.spec.guard_is_service or _installed(project) or INSTALL_OFFERED.exists(project):
         return False
     return systemd.is_running() or cron.is_available()
@@ -152,5 +152,8 @@ def remember_answer(project: Project) -> None:
 
 
 def _become_owner(project: Project) -> None:
-    """Root's crontab must not run a script that another user can change."""
+    """Switch from root to the project's owner.
+
+    Root's crontab must not run a script that another user can change.
+    """
     privileges.become_owner(project.root, (project.root / CONFIG).resolve())

@@ -23,7 +23,7 @@ def image_folder() -> Path:
 
 
 def image(*, with_prometheus: bool = False) -> dict[str, Any]:
-    """The fields of a `Service` that runs haop's code."""
+    """Return the fields of a `Service` that runs haop's code."""
     files = {f"monitoring/{name}": image_folder() / name for name in ("Dockerfile", "requirements.txt")}
     return {
         "image": built("haop-monitoring" if with_prometheus else "haop-guard", *files.values()),
@@ -35,7 +35,7 @@ def image(*, with_prometheus: bool = False) -> dict[str, Any]:
 
 
 def time_scale() -> dict[str, str]:
-    """The variable that shortens waits in tests, if it is set."""
+    """Return the variable that shortens waits in tests, if it is set."""
     return {TIME_SCALE: os.environ[TIME_SCALE]} if TIME_SCALE in os.environ else {}
 
 
@@ -59,7 +59,7 @@ class GuardService(Sidecar):
         return cls() if settings.enabled and settings.service else None
 
     def service(self, context: SidecarContext) -> Service:
-        """It has no secrets of its own: it reads the applied copy in the cluster's home."""
+        """Return the guard's service. It has no secrets: it reads the applied configuration in the state directory."""
         return Service(
             name=self.name,
             **image(),

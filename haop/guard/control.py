@@ -26,7 +26,7 @@ class Overview:
 
 
 def overview(cluster: Cluster) -> Overview:
-    """The guard's state and last actions.
+    """Return the guard's state and last actions.
 
     Raises:
         Refused: this deployment has no guard.

@@ -25,17 +25,19 @@ def is_available() -> bool:
 
 
 def is_running() -> bool:
-    """Whether a cron daemon runs on this machine."""
+    """Return whether a cron daemon runs on this machine."""
     return pids.any_named("cron", "crond")
 
 
 def is_installed(project: Project) -> bool:
-    """Whether `install` has run in this folder, not in one that it was copied from. Starts no program."""
+    """Return whether `install` has run in this folder, not in one that it was copied from. Starts no program."""
     return CRON_FOLDER.read_if_intact(project) == bytes(project.root)
 
 
 def _line(project: Project) -> str:
-    """The line of the crontab. It waits for the project's file system, which may be mounted after cron has started.
+    """Return the line of the crontab.
+
+    It waits for the project's file system, which may be mounted after cron has started.
 
     Raises:
         Refused: the path has a control character, or a backslash, which each cron reads differently.
@@ -94,19 +96,22 @@ def verify(project: Project) -> None:
 
 
 def program(project: Project) -> str | None:
-    """The Python that the script starts."""
+    """Return the Python that the script starts."""
     with suppress(OSError, IndexError, ValueError):
         return shlex.split(_script(project).read_text(encoding="utf-8").splitlines()[-1])[1]
     return None
 
 
 def _script(project: Project) -> Path:
-    """By its path in the project, which the crontab has, wherever the records are."""
+    """Return the boot script's path in the project folder, which the crontab has, wherever the records are."""
     return project.root / BOOT_SCRIPT.in_project
 
 
 def _quoted_script(project: Project) -> str:
-    """For cron an unescaped % ends the command (crontab(5))."""
+    """Return the boot script's path, quoted for the crontab.
+
+    For cron an unescaped % ends the command (crontab(5)).
+    """
     return shlex.quote(str(_script(project))).replace("%", r"\%")
 
 
@@ -115,7 +120,7 @@ def _is_ours(project: Project, text: str) -> bool:
 
 
 def _read() -> list[str]:
-    """The lines of this user's crontab.
+    """Return the lines of this user's crontab.
 
     Raises:
         CommandFailed: it cannot be read completely, so it must not be replaced.

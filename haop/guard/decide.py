@@ -105,7 +105,7 @@ Decision: TypeAlias = KillIntruder | FailOver | Repair | CleanUp | Reinstate
 
 
 def decide(view: View, now: float) -> Decision | None:
-    """The next action, or None."""
+    """Return the guard's next action for this view of the cluster, or None."""
     for node in view.nodes.values():
         if node.inspection and node.inspection.intruder:
             return KillIntruder(node.name, f"fenced, but {node.inspection.intruder} serves its data")
@@ -119,7 +119,7 @@ def decide(view: View, now: float) -> Decision | None:
 
 
 def primary_of(view: View) -> Node | None:
-    """The unfenced node that last answered as primary; if there are two, the one on the higher timeline."""
+    """Return the unfenced node that last answered as primary; if there are two, the one on the higher timeline."""
     known = [node for node in view.nodes.values() if node.role is Role.PRIMARY and not node.fenced]
     if possible := _possible_primaries(view):  # a node that has lost its data gives way to one that has taken over
         known = [node for node in known if node.name in possible or not node.down]
@@ -128,7 +128,7 @@ def primary_of(view: View) -> Node | None:
 
 
 def failure(view: View, node: Node, now: float) -> str | None:
-    """Why a primary that has answered before must be replaced; None if it need not be."""
+    """Return why a primary that has answered before must be replaced; None if it need not be."""
     if node.down:
         return _exit_reason(node)
     if len([at for at in node.crashes if now - at <= CRASH_LOOP_SECONDS]) >= CRASHES:
@@ -148,7 +148,7 @@ def failure(view: View, node: Node, now: float) -> str | None:
 
 
 def suspects(view: View, now: float) -> list[str]:
-    """The running primaries to ask by the second route, because the guard's own has failed."""
+    """Return the running primaries to ask by the second route, because the guard's own has failed."""
     if not view.has_second_route or view.busy:
         return []
     primary, found = primary_of(view), []
@@ -162,21 +162,24 @@ def suspects(view: View, now: float) -> list[str]:
 
 
 def _is_confirmed(view: View, node: Node, last: Miss, *, since: float) -> bool:
-    """Whether the server is at fault, and not the guard's way to it."""
+    """Return whether the server is at fault, and not the guard's way to it."""
     if not (view.has_second_route and last.kind.may_be_route):
         return True
     return node.second_route_failed > max(since, view.watched_since)
 
 
 def _exit_reason(node: Node) -> str:
-    """The runtime's latest exit reason: an inspection may precede the exit event, and learn the reason after it."""
+    """Return the runtime's latest exit reason.
+
+    An inspection may precede the exit event, and learn the reason after it.
+    """
     if node.inspection and node.inspection.exit_reason and (node.exit is None or node.inspection.at > node.exit.at):
         return node.inspection.exit_reason
     return node.exit.how if node.exit else "not running"
 
 
 def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node], list[Node]]:
-    """The standbys that answer, and the subset that streamed from `primary` until its last answer."""
+    """Return the standbys that answer, and the subset that streamed from `primary` until its last answer."""
     answering = [
         node
         for node in view.nodes.values()
@@ -191,7 +194,7 @@ def candidates(view: View, primary: Node | None, now: float) -> tuple[list[Node]
 
 
 def _with_primary(view: View, primary: Node, now: float) -> Decision | None:
-    """Decide when the primary is known, whether it is healthy or has just failed."""
+    """Return the next action for a known primary, whether it is healthy or has just failed."""
     if why := failure(view, primary, now):
         return _replace_primary(view, primary, why, now)
     if now - primary.answered > _ANSWERS_SECONDS:
@@ -215,7 +218,7 @@ def _replace_primary(view: View, primary: Node, why: str, now: float) -> Decisio
 
 
 def _without_primary(view: View, now: float) -> Decision | None:
-    """Decide when no unfenced node has answered as primary since this guard started."""
+    """Return the next action if no unfenced node has answered as primary since this guard started."""
     inspections = [node.inspection for node in view.nodes.values() if node.inspection]
     possible_primaries = _possible_primaries(view)
     if len(inspections) < len(view.nodes) or len(possible_primaries) > 1:
@@ -233,7 +236,7 @@ def _possible_primaries(view: View) -> list[str]:
 
 
 def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision | None:
-    """The former primary is fenced: complete the failover that was begun; if that fails, reinstate the primary."""
+    """Decide to complete a failover whose former primary is fenced; if that fails, to reinstate the primary."""
     names = ", ".join(node.name for node in fenced)
     # A node that waits for a primary to follow is no reason to leave the former primary fenced.
     dead = any(node.inspection and node.inspection.has_primary_data for node in fenced) and all(
@@ -257,7 +260,7 @@ def _complete_failover(view: View, fenced: list[Node], now: float) -> Decision |
 
 
 def _start_primary(view: View, primary: Node, now: float) -> Decision | None:
-    """Decide when only this node has primary data, and it has not answered yet."""
+    """Return the next action if only this node has primary data, and it has not answered yet."""
     answering, _ = candidates(view, None, now)
     if primary.down:
         if answering and len(_recent(primary.attempts, now)) >= _RESTART_ATTEMPTS:
@@ -289,7 +292,7 @@ def _restore_standbys(view: View, primary: Node, now: float) -> Decision | None:
 
 
 def _is_stuck(node: Node, primary: Node, now: float) -> bool:
-    """Whether a running node refuses connections and waits for WAL that its upstream has lost or may not send."""
+    """Return whether a running node refuses connections and awaits WAL that its upstream has lost or may not send."""
     inspection, silent = node.inspection, now - node.answered
     if inspection is None or inspection.at <= node.answered or silent <= _IDLE_SECONDS:
         return False
@@ -317,14 +320,17 @@ def _start_standby(view: View, now: float, other_than: Node | None = None) -> Re
 
 
 def _failover(view: View, old: Node | None, why: str, now: float, *, candidate_verified: bool) -> Decision | None:
-    """A failover. After a failed one, start the other standbys, and try again when one is back or after a backoff."""
+    """Return a failover.
+
+    After a failed one, start the other standbys, and try again when one is back or after a backoff.
+    """
     if _in_backoff(view.failures, now) and all(node.returned <= view.failures[-1] for node in view.nodes.values()):
         return _start_standby(view, now, other_than=old)
     return FailOver(old.name if old else None, why, candidate_verified)
 
 
 def _repair(node: Node, why: str, now: float) -> Repair | None:
-    """A repair, or None during the backoff or while the runtime may still restart the node itself."""
+    """Return a repair, or None during the backoff or while the runtime may still restart the node itself."""
     if node.is_claimed or _in_backoff(node.attempts, now):
         return None
     fenced = node.inspection is not None and node.inspection.fenced
@@ -345,7 +351,7 @@ def _in_backoff(attempts: tuple[float, ...], now: float) -> bool:
 
 
 def _backoff(failures: int) -> float:
-    """The backoff in seconds after `failures` failed attempts.
+    """Return the backoff in seconds after `failures` failed attempts.
 
     >>> [_backoff(failures) for failures in (1, 2, 3, 20)]
     [2.0, 4.0, 8.0, 60.0]

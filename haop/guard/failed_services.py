@@ -20,7 +20,10 @@ _RETRY_SECONDS = 10.0
 
 
 def restart_until(cluster: Cluster, until: threading.Event, problems: Problems, *, but: Collection[str]) -> None:
-    """A failed attempt is no event: the service's finding has the cause."""
+    """Start failed sidecars, and a follower's failed node, until the event is set.
+
+    A failed attempt is no event: the service's finding has the cause.
+    """
     spec, runtime = cluster.project.spec, cluster.runtime
     names = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard and name not in but]
     names += [node.name for node in spec.nodes if spec.follows]
@@ -42,7 +45,10 @@ def restart_until(cluster: Cluster, until: threading.Event, problems: Problems, 
 
 
 def _may_start(cluster: Cluster) -> bool:
-    """Not on a superseded machine, and not on replaced data before `haop up` has prepared the backups for them."""
+    """Return whether the guard may start a failed service now.
+
+    It may not on a demoted machine, nor on replaced data before `haop up` has prepared the backups for them.
+    """
     project = cluster.project
     if locks.command(project) or guard_hold.reason(project):
         return False
@@ -50,13 +56,13 @@ def _may_start(cluster: Cluster) -> bool:
 
 
 def backups_await_up(project: Project) -> bool:
-    """Whether the repository may still be that of the data which were replaced."""
+    """Return whether the repository may still be that of the data which were replaced."""
     replaced = replacement.pending(project)
     return replaced is not None and replaced.is_other_cluster and replacement.Task.ARCHIVE in replaced.tasks
 
 
 def has_its_role(project: Project) -> bool:
-    """Whether the cluster is still the source, or the follower, as which the guard has opened it."""
+    """Return whether the cluster is still the source, or the follower, as which the guard has opened it."""
     own = pairing.read(project.records)
     if own is None:
         return not (pairing.is_lost(project.records) and project.spec.has_link)

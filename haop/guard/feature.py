@@ -64,7 +64,7 @@ class GuardFeature(Feature):
         return _not_a_service(cluster)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-        """Findings about automatic failover, if haop.toml enables the guard."""
+        """Report the findings about automatic failover, if haop.toml enables the guard."""
         if not cluster.guarded:
             return
         yield from _held(cluster)
@@ -167,7 +167,10 @@ def _paused(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _held(cluster: Cluster) -> Iterator[Finding]:
-    """A follower has no failover anyway."""
+    """Yield a warning if a suspended or slow command keeps the guard from failing over.
+
+    A follower has no failover anyway.
+    """
     holder = guard_hold.held_by(cluster.project)
     if not holder or guard_hold.ACTING.command(cluster.project) or cluster.project.spec.follows:
         return

@@ -95,7 +95,7 @@ class Guard:
         self._is_undecided = False
         self._is_service = own_container.is_service(cluster.project)
         self._version = applied.version(cluster.project)
-        self._home_stamp = own_container.home_stamp(cluster.project)
+        self._state_directory_stamp = own_container.state_directory_stamp(cluster.project)
         is_pending = self._is_service and not own_container.is_in_effect(cluster.project)
         self._configuration_due = 0.0 if is_pending else math.inf
 
@@ -118,7 +118,7 @@ class Guard:
         )
         run_supervised("failed services", restart, until, self._problems)
         if self._cluster.project.records == self._cluster.project.home:
-            run_supervised("home", partial(self._keep_home, until), until, self._problems)
+            run_supervised("home", partial(self._mirror_state, until), until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
         spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
@@ -147,13 +147,16 @@ class Guard:
         if copy := mirror.of(self._cluster.project.records):
             copy.catch_up()
 
-    def _keep_home(self, until: threading.Event) -> None:
+    def _mirror_state(self, until: threading.Event) -> None:
         from haop.guard import state_mirror  # noqa: PLC0415 - a cluster of local processes needs no library of Docker
 
         state_mirror.keep_until(self._cluster.project, until, is_service=self._is_service)
 
     def _sample_trends(self, until: threading.Event) -> None:
-        """Runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover."""
+        """Take one sample of the cluster's trends, and wait for the next interval.
+
+        It runs in a thread of its own, and takes no lock: a disk or Docker that hangs delays no failover.
+        """
         for name in (*self._view.nodes, *self._endpoints.names):
             with suppress(HaopError, OSError):  # other threads report Docker and the disk
                 self._cluster.runtime.remember(name)
@@ -194,7 +197,7 @@ class Guard:
             pass
 
     def _should_run(self) -> bool:
-        """Whether this guard still holds the lock, and its configuration still exists; checked each second."""
+        """Return whether this guard still holds the lock, and its configuration still exists; checked each second."""
         if (now := time.monotonic()) - self._checked_at < _CHECK_SECONDS:
             return True
         self._checked_at = now
@@ -221,7 +224,7 @@ class Guard:
 
     def _why_restart(self) -> str | None:
         project = self._cluster.project
-        if own_container.home_stamp(project) != self._home_stamp:
+        if own_container.state_directory_stamp(project) != self._state_directory_stamp:
             return "the cluster's home was removed or taken over"
         if applied.version(project) != self._version or own_container.has_new_owner(project):
             return "another configuration was applied"
@@ -247,7 +250,10 @@ class Guard:
         self._write_status()
 
     def _is_calm(self, now: float) -> bool:
-        """Whether no decision can be urgent. With synchronous standbys one always can: commits may be waiting."""
+        """Return whether no decision can be urgent.
+
+        With synchronous standbys one always can: commits may be waiting.
+        """
         return not (self._is_undecided or self._cluster.project.spec.synchronous) and self._view.is_calm(now)
 
     def _apply_observations(self, seconds: float) -> None:
@@ -296,7 +302,10 @@ class Guard:
             self._maintain()
 
     def _decision(self) -> Decision | None:
-        """The decision; None also if it would violate an invariant: that is a bug, and no node is fenced for it."""
+        """Return the decision.
+
+        Return None also if it would violate an invariant: that is a bug, and no node is fenced for it.
+        """
         try:
             decision = decide(self._view, time.monotonic())
         except AssertionError as error:
@@ -347,7 +356,7 @@ class Guard:
             self._apply(FailedOver(time.monotonic(), promoted, decision.candidate_verified))
 
     def _maintain(self) -> None:
-        """Idle work: finish rejoins, restart a dead endpoint, and update the synchronous standbys."""
+        """Finish rejoins, restart a dead endpoint, and update the synchronous standbys, while nothing is urgent."""
         now, primary = time.monotonic(), primary_of(self._view)
         for name, since in tuple(self._rejoining.items()):
             node = self._view.nodes[name]

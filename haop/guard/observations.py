@@ -199,12 +199,12 @@ class View:
 
     @classmethod
     def of(cls, names: Iterable[str], now: float, *, has_second_route: bool = False) -> "View":
-        """A view without observations."""
+        """Return a view without observations."""
         nodes = {name: Node(name=name) for name in names}
         return cls(nodes=nodes, began=now, watched_since=now, has_second_route=has_second_route)
 
     def is_calm(self, now: float) -> bool:
-        """Whether the guard watches one primary, all other nodes stream, and no node shows a sign of failure."""
+        """Return whether the guard watches one primary, all other nodes stream, and no node shows a sign of failure."""
         nodes = self.nodes.values()
         if self.busy or any(each.misses or each.refusals or each.exit or each.fenced for each in nodes):
             return False
@@ -212,13 +212,16 @@ class View:
         return [each.role for each in sources] == [Role.PRIMARY]
 
     def with_pause(self, busy: str | None, now: float) -> "View":
-        """The same view with `busy` set. When a pause ends, the evidence gathered during it is discarded."""
+        """Return the same view with `busy` set. When a pause ends, the evidence gathered during it is discarded."""
         if busy == self.busy:
             return self
         return replace(self if busy else _reset_evidence(self, now), busy=busy)
 
     def with_claims(self, claimed: frozenset[str], now: float) -> "View":
-        """The same view, in which commands are changing these nodes. When a claim ends, the node is inspected again."""
+        """Return the same view, in which commands are changing these nodes.
+
+        When a claim ends, the node is inspected again.
+        """
         if claimed == {name for name, node in self.nodes.items() if node.is_claimed}:
             return self
         nodes = dict(self.nodes)
@@ -230,7 +233,7 @@ class View:
         return replace(self, nodes=nodes)
 
     def after_drill(self) -> "View":
-        """The same view without the crashes and attempts that a drill caused: they are not a crash loop."""
+        """Return the same view without the crashes and attempts that a drill caused: they are not a crash loop."""
         nodes = {name: replace(node, crashes=(), attempts=()) for name, node in self.nodes.items()}
         return replace(self, nodes=nodes, failures=())
 
@@ -246,7 +249,7 @@ class WalPosition:
 
     @classmethod
     def parse(cls, document: Any) -> Self | None:
-        """The position in `document`; None if it holds none.
+        """Return the position in `document`; None if it holds none.
 
         >>> WalPosition.parse(WalPosition("db1", "7", 2, Lsn(16)).document)
         WalPosition(node='db1', system='7', timeline=2, lsn=Lsn(position=16))
@@ -265,7 +268,7 @@ class WalPosition:
         return {"node": self.node, "system": self.system, "timeline": self.timeline, "lsn": str(self.lsn)}
 
     def lost_since(self, before: "WalPosition | None") -> str | None:
-        """A description of the WAL that the primary has lost, or None. A promotion starts another timeline.
+        """Return a description of the WAL that the primary has lost, or None. A promotion starts another timeline.
 
         >>> before = WalPosition("db1", "7", 2, Lsn(48))
         >>> WalPosition("db1", "7", 2, Lsn(16)).lost_since(before)
@@ -288,7 +291,7 @@ class WalPosition:
 
 
 def apply(view: View, observation: Observation) -> View:
-    """The view after one more observation. An observation older than what is known changes nothing."""
+    """Return the view after one more observation. An observation older than what is known changes nothing."""
     match observation:
         case Tick(at, late):
             return _reset_evidence(view, at) if late > STALL_SECONDS else view
@@ -314,7 +317,7 @@ def apply(view: View, observation: Observation) -> View:
 
 
 def _mark_streaming(nodes: Mapping[str, Node], at: float) -> Mapping[str, Node]:
-    """A standby streams if the primary reports that it sends to it, and the standby reports that it receives.
+    """Mark each standby as streaming that reports so itself, and to which the primary reports that it sends.
 
     A connected WAL receiver alone proves little: its upstream may be another standby, or refuse it again and again.
     """
@@ -434,7 +437,7 @@ def _apply_answer(node: Node, answer: Answer) -> Node:
 
 
 def _with_crash(node: Node, at: float) -> tuple[float, ...]:
-    """The crashes of a primary. An exit and a server that is starting up, within one second, are one crash."""
+    """Return the crashes of a primary. An exit and a server that is starting up, within one second, are one crash."""
     if node.role is not Role.PRIMARY:
         return node.crashes
     kept = tuple(crash for crash in node.crashes if at - crash <= CRASH_LOOP_SECONDS)

@@ -17,7 +17,7 @@ class OtherMachine:
         self._undecided_until = time.monotonic() + 2 * BOOT_SECONDS
 
     def why_wait(self) -> str | None:
-        """Why the guard may not act; None if it may."""
+        """Return why the guard may not act; None if it may."""
         if not self._is_related:
             return None
         try:

@@ -14,17 +14,17 @@ _BEAT = Path("/tmp/beat")  # noqa: S108 - in the container's memory; templates/g
 
 
 def is_service(project: Project) -> bool:
-    """Whether this guard runs in its container, which has the home in place of the project's folder."""
+    """Return whether this guard runs in its container, which has the state directory but no project folder."""
     return project.root == project.home
 
 
 def has_new_owner(project: Project) -> bool:
-    """Whether another user has taken the home over, who could not change the records of this guard."""
+    """Return whether another user has taken the state directory over, who could not change this guard's records."""
     return project.root.stat().st_uid != os.geteuid()
 
 
-def home_stamp(project: Project) -> int | None:
-    """Changes when the home is lost, also if a command has filled it again since."""
+def state_directory_stamp(project: Project) -> int | None:
+    """Return a timestamp that changes when the state directory is lost, also if a command has restored it since."""
     with suppress(OSError):
         return (project.root / "name").stat().st_ctime_ns
     return None
@@ -37,7 +37,7 @@ def beat(seconds: float) -> None:
 
 
 def is_in_effect(project: Project) -> bool:
-    """Whether the servers have the passwords and settings of the applied copy."""
+    """Return whether the servers have the passwords and settings of the applied configuration."""
     version = VERSION_IN_EFFECT.read(project)
     return version is not None and version == applied.version(project)
 
@@ -47,7 +47,7 @@ def note_in_effect(project: Project) -> None:
 
 
 def bring_into_effect(cluster: Cluster) -> None:
-    """After `docker compose up`: set passwords, reload settings, and restart the sidecars with new secrets."""
+    """Set passwords, reload settings, and restart the sidecars with new secrets, after `docker compose up`."""
     assert cluster.engine.guard_operations
     cluster.engine.guard_operations.adopt_configuration()
     for service in map(cluster.sidecar, cluster.project.spec.sidecars):

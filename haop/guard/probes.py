@@ -86,11 +86,11 @@ class Probes:
         self._wakeup.set()
 
     def unconfirmed_seconds(self, primary: str) -> "Mapping[str, float]":
-        """Per standby, the seconds for which it has not confirmed the WAL of `primary`."""
+        """Return for each standby the seconds for which it has not confirmed the WAL of `primary`."""
         return self._progress[primary].unconfirmed_seconds if primary in self._progress else {}
 
     def reason(self, event: "Exit") -> str:
-        """The latest reason that the runtime has reported for this exit."""
+        """Return the latest reason that the runtime has reported for this exit."""
         return self._reasons.get((event.service, event.at), event.how)
 
     def start(self) -> None:
@@ -112,7 +112,10 @@ class Probes:
             run_supervised(thread, work, self._until, self._problems)
 
     def ask_by_second_route(self, name: str) -> None:
-        """Begin an attempt, unless one is in progress. Its result is an observation."""
+        """Start probing a node by the second route, unless such a probe is in progress.
+
+        Its result is an observation.
+        """
         if name not in self._second_route or not self._second_route[name].is_alive():
             self._second_route[name] = threading.Thread(target=self._try_second_route, args=(name,), daemon=True)
             self._second_route[name].start()
@@ -288,7 +291,7 @@ class FlushProgress:
 
 
 def advance(before: FlushProgress | None, at: float, flushed: Lsn, standby_flushed: Mapping[str, Lsn]) -> FlushProgress:
-    """The progress after one more report.
+    """Return the progress after one more report.
 
     A standby keeps up if it has flushed what the primary had at the last report, or more than it had itself at that
     time. A stopped WAL sender, or a cut network, still looks like streaming for a while, and does neither.
@@ -383,7 +386,7 @@ def try_connect(cluster: Cluster, name: str) -> None:
 
 
 def _arrived(connection: pq.abc.PGconn, seconds: float) -> bool:
-    """Whether the complete result arrives within `seconds`."""
+    """Return whether the complete result arrives within `seconds`."""
     poller, deadline = select.poll(), time.monotonic() + seconds
     poller.register(connection.socket, select.POLLIN)
     while poller.poll(max(0.0, deadline - time.monotonic()) * 1000):

@@ -47,7 +47,7 @@ class Problems:
             self._current.pop(subject, None)
 
     def current(self) -> list[str]:
-        """The current problems, one line each."""
+        """Return the current problems, one line each."""
         now = time.monotonic()
         with self._lock:
             self._current = {subject: problem for subject, problem in self._current.items() if problem.until > now}
@@ -55,7 +55,7 @@ class Problems:
 
 
 def describe_error(error: Exception) -> str:
-    """The error in one line."""
+    """Return the error in one line."""
     if isinstance(error, HaopError):
         return error.message
     if isinstance(error, OSError) and error.strerror:
@@ -64,7 +64,7 @@ def describe_error(error: Exception) -> str:
 
 
 def is_expected(error: Exception) -> bool:
-    """Whether one log line is enough for this error; otherwise the traceback is logged too."""
+    """Return whether one log line is enough for this error; otherwise the traceback is logged too."""
     return isinstance(error, HaopError | OSError)
 
 

@@ -105,7 +105,7 @@ class GuardLock:
         return True
 
     def keep(self) -> bool:
-        """Whether this process still holds the lock. If its file was removed, try to take the lock again.
+        """Return whether this process still holds the lock. If its file was removed, try to take the lock again.
 
         Raises:
             OSError: the file cannot be created; no other process can create it either.
@@ -151,7 +151,7 @@ def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Itera
 
 
 def running_guard(project: Project) -> GuardProcess | None:
-    """The running guard; None if there is none."""
+    """Return the running guard; None if there is none."""
     record = locks.holder(guard_hold.lock_file(project))
     if not record or "since" not in record:
         return None
@@ -188,7 +188,7 @@ def write_status(project: Project, status: Mapping[str, Any]) -> None:
 
 
 def status_of(project: Project, guard: GuardProcess) -> Mapping[str, Any]:
-    """The last status of this guard; empty if it has written none yet."""
+    """Return the last status of this guard; empty if it has written none yet."""
     document = last_status(project)
     return document if document.get("pid") == guard.pid else {}
 
@@ -199,12 +199,12 @@ def forget_status(project: Project) -> None:
 
 
 def last_status(project: Project) -> Mapping[str, Any]:
-    """The last status of any guard, running or not; empty if there is none."""
+    """Return the last status of any guard, running or not; empty if there is none."""
     return GUARD_STATUS.read_if_intact(project) or {}
 
 
 def stalled(project: Project, guard: GuardProcess) -> str | None:
-    """Why a running guard does not work; None if it works."""
+    """Return why a running guard does not work; None if it works."""
     if pids.is_stopped(guard.pid):
         return f"process {guard.pid} is stopped by a signal"
     status, now = status_of(project, guard), moment()
@@ -216,18 +216,18 @@ def stalled(project: Project, guard: GuardProcess) -> str | None:
 
 
 def runtime_problem(project: Project, guard: GuardProcess) -> str | None:
-    """Why a running guard cannot fence or start the nodes; None if it has found no such problem."""
+    """Return why a running guard cannot fence or start the nodes; None if it has found no such problem."""
     problem = status_of(project, guard).get("runtime_problem")
     return str(problem) if problem else None
 
 
 def works(project: Project, guard: GuardProcess) -> bool:
-    """Whether a running guard could fail over."""
+    """Return whether a running guard could fail over."""
     return not (stalled(project, guard) or runtime_problem(project, guard))
 
 
 def runs_older_code(guard: GuardProcess) -> bool:
-    """Whether the guard runs a lower version than this process, or the same version from since-replaced files."""
+    """Return whether the guard runs a lower version than this process, or the same one from replaced files."""
     if guard.version != haop.__version__:
         return _version_tuple(guard.version) < _version_tuple(haop.__version__)
     return guard.package == str(_PACKAGE) and guard.modified < _modified()
@@ -268,7 +268,7 @@ def ensure(project: Project) -> GuardProcess | None:
 
 
 def is_current(project: Project, guard: GuardProcess | None) -> bool:
-    """Whether the guard runs with the current haop.toml and .env; True if there is no guard."""
+    """Return whether the guard runs with the current haop.toml and .env; True if there is no guard."""
     return guard is None or (guard.is_service, guard.runs_with) == (project.spec.guard_is_service, _digest(project))
 
 
@@ -306,22 +306,25 @@ def require_guard(project: Project) -> None:
 
 
 def argv(project: Project) -> tuple[str, ...]:
-    """The command line of a guard in the background; it imports nothing from its working directory."""
+    """Return the command line of a guard in the background; it imports nothing from its working directory."""
     return (sys.executable, "-P", "-m", "haop.cli.guard_process", str(project.root))
 
 
 def log_hint(project: Project) -> str:
-    """Where the guard's log is."""
+    """Return where the guard's log is."""
     return service.LOG_HINT if project.spec.guard_is_service else str(log(project))
 
 
 def log(project: Project) -> Path:
-    """The log file of a guard in the background."""
+    """Return the log file of a guard in the background."""
     return GUARD_LOG.path(project)
 
 
 def inherited_environment() -> dict[str, str]:
-    """The environment variables that a guard inherits. Values may be secret, such as a password in a proxy URL."""
+    """Return the environment variables that a guard inherits.
+
+    Values may be secret, such as a password in a proxy URL.
+    """
     return {
         name: str(Path(value).absolute()) if value and name in _PATHS else value
         for name, value in sorted(os.environ.items())
@@ -339,7 +342,7 @@ def _digest(project: Project) -> str:
 
 
 def _version_tuple(version: str) -> tuple[int, ...]:
-    """A development version comes before its release.
+    """Return a sort key for a version of haop; a development version comes before its release.
 
     >>> _version_tuple("0.2.0") < _version_tuple("0.3.0.dev0") < _version_tuple("0.3.0.dev1") < _version_tuple("0.3.0")
     True
@@ -354,6 +357,9 @@ def _modified() -> int:
 
 @cache
 def _code_fingerprint() -> tuple[tuple[str, int, int], ...]:
-    """A fingerprint of the installed haop: a guard that outlives an upgrade may miss modules when it needs them."""
+    """Return a fingerprint of the installed haop.
+
+    A guard that outlives an upgrade may miss modules when it needs them.
+    """
     files = [(path.name, path.stat()) for path in sorted(_PACKAGE.rglob("*.py"))]
     return tuple((name, found.st_size, found.st_mtime_ns) for name, found in files)

@@ -20,7 +20,7 @@ _START_SECONDS = 120.0
 
 
 def obstacle(cluster: Cluster, progress: Progress | None) -> str | None:
-    """Why the guard cannot be a service, although the machine allows it. With `progress`, its image is built."""
+    """Return why the guard cannot be a service, although the machine allows it. With `progress`, its image is built."""
     from haop.docker.compose import build  # noqa: PLC0415 - imports Docker's library, which is slow
 
     urls = cluster.secrets.values.get(NOTIFY_URLS, "").split()
@@ -67,7 +67,10 @@ def start(cluster: Cluster, started: Callable[[], T | None]) -> T:
 
 
 def stop(cluster: Cluster) -> None:
-    """Docker does not start it again, not at boot either."""
+    """Stop the guard's container.
+
+    Docker does not start it again, not at boot either.
+    """
     cluster.runtime.stop(NAME, seconds=STOP_SECONDS)
 
 

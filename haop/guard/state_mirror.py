@@ -1,4 +1,4 @@
-"""The guard's thread that keeps the mirror of the cluster's home up to date, and completes a refill."""
+"""The guard's thread that keeps the mirror of the state directory up to date, and completes a refill."""
 
 import threading
 
@@ -10,7 +10,11 @@ _CHECK_SECONDS, _CHECKS_FOR_A_COPY = 1.0, 5
 
 
 def keep_until(project: Project, until: threading.Event, *, is_service: bool) -> None:
-    """A service exits when the home is lost, and `guard.sh` refills it: its mount of all homes may be gone, too."""
+    """Keep the state mirror up to date, and restore a lost state directory, until the event is set.
+
+    A guard that is a service exits at that loss, and `guard.sh` restores the directory: the container's mount of all
+    state directories may be gone, too.
+    """
     while not until.is_set():
         state_volume.complete_refill(project)
         if copy := mirror.of(project.records):

@@ -80,7 +80,7 @@ class Stops:
                 self._is_unrecorded = True
 
     def is_undecided(self, view: View) -> bool:
-        """Whether the guard must wait a moment: a node was stopped, and the others may be next."""
+        """Return whether the guard must wait a moment: a node was stopped, and the others may be next."""
         now = time.monotonic()
         if self._is_deciding or any(now - at < _OTHER_REQUESTS_SECONDS for at in self._requested.copy().values()):
             return True
@@ -88,7 +88,10 @@ class Stops:
         return any(self._has_shut_down(n.name) for n in recent if n.name not in self._requested and not n.fenced)
 
     def _has_shut_down(self, name: str) -> bool:
-        """A server that is killed leaves its lock file."""
+        """Return whether a node has shut down cleanly.
+
+        A server that is killed leaves its lock file.
+        """
         with suppress(HaopError):  # it then counts as a crash, which the failover reports
             data = self._cluster.runtime.data
             return data is not None and not data.has_file(name, PurePosixPath("postmaster.pid"))
@@ -99,7 +102,10 @@ class Stops:
         return self._is_unrecorded or (pause is not None and pause.why in {guard_hold.DOWN, guard_hold.STOPPED})
 
     def is_stopped(self) -> bool:
-        """Whether Docker or `haop down` has stopped the nodes. Ends that pause once they have been started again."""
+        """Return whether Docker or `haop down` has stopped the nodes.
+
+        Ends that pause once they have been started again.
+        """
         if not self.is_recorded():
             self._started_at = math.inf
             return False

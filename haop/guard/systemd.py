@@ -34,7 +34,7 @@ _START_SECONDS = 30.0
 
 
 def text(project: Project) -> str:
-    """The content of the unit.
+    """Return the content of the unit.
 
     Raises:
         Refused: the deployment has no guard; or the path or a variable has control characters, which could add lines.
@@ -63,17 +63,17 @@ def text(project: Project) -> str:
 
 
 def path(project: Project) -> Path:
-    """The unit's file: a system unit for root, else a user unit."""
+    """Return the unit's file: a system unit for root, else a user unit."""
     return (_SYSTEM_UNITS if _is_system_unit() else _USER_UNITS.expanduser()) / _name(project)
 
 
 def is_running() -> bool:
-    """Whether systemd manages this machine."""
+    """Return whether systemd manages this machine."""
     return _MANAGER.is_dir() and shutil.which("systemctl") is not None
 
 
 def enabled_unit(project: Project) -> Path | None:
-    """The project's unit that systemd starts at boot, whoever has installed it. Starts no program."""
+    """Return the project's unit that systemd starts at boot, whoever has installed it. Starts no program."""
     places = [(_SYSTEM_UNITS, _SYSTEM_TARGET), *([(_USER_UNITS, _USER_TARGET)] if _lingers() else [])]
     if not _MANAGER.is_dir():
         return None
@@ -86,14 +86,14 @@ def enabled_unit(project: Project) -> Path | None:
 
 
 def program(project: Project) -> str | None:
-    """The Python that the enabled unit starts."""
+    """Return the Python that the enabled unit starts."""
     unit = enabled_unit(project)
     found = re.search(r'(?m)^ExecStart=("(?:[^"\\]|\\.)*"|\S+)', unit.read_text(encoding="utf-8")) if unit else None
     return shlex.split(found[1])[0].replace("%%", "%").replace("$$", "$") if found else None
 
 
 def is_disabled(unit: str) -> bool:
-    """Whether systemd has this system unit, and does not start it at boot."""
+    """Return whether systemd has this system unit, and does not start it at boot."""
     if is_running():
         with suppress(CommandFailed):
             return run(("systemctl", "show", "--property=UnitFileState", "--value", unit)).stdout.strip() == "disabled"
@@ -194,7 +194,10 @@ def _variables(project: Project) -> dict[str, str]:
 
 
 def _environment_file(project: Project) -> Path:
-    """Outside the project's folder: systemd reads it as root, and would follow a symlink of the folder's owner."""
+    """Return the path of the unit's environment file.
+
+    It is outside the project folder: systemd reads it as root, and would follow a symlink of the folder's owner.
+    """
     return path(project).with_suffix(".env")
 
 

@@ -29,7 +29,7 @@ def apply(
 
     It never reads `haop.toml` or `.env`: a cluster that was opened with its applied configuration gets that again,
     with only haop's own edits. Nothing is started or restarted. `is_staged`: this command has applied the same
-    configuration before, so only missing parts are created.
+    configuration before, so only missing Docker resources are created.
 
     Raises:
         Refused: the configuration is the folder's, and a file of `stack/` was edited by hand.
@@ -49,14 +49,17 @@ def apply(
     return Applied(replace(cluster, project=applied.as_applied(project)), outdated)
 
 
-def confirm(cluster: Cluster) -> None:
-    """Record that a primary runs with the applied configuration."""
+def record_applied(cluster: Cluster) -> None:
+    """Record that a primary runs with the applied configuration, and share that configuration with other operators."""
     with tolerated("the applied configuration was not recorded", ConnectionFailed, OSError):
         data_version.remember(cluster.project)
         cluster.runtime.share_configuration()
 
 
 def saved(cluster: Cluster) -> Cluster:
-    """Write haop's edits into the folder at once, for a change that has happened even if nothing is applied."""
+    """Write haop's pending edits into `haop.toml` and `.env`, and return the cluster without pending edits.
+
+    This is for a change that has happened even if nothing is applied.
+    """
     config_file.save_edits(cluster.project)
     return replace(cluster, project=replace(cluster.project, edits=()))

@@ -35,7 +35,9 @@ _ANSWER_SECONDS, _REPLAY_SECONDS = 120.0, 15.0
 
 
 def check(cluster: Cluster) -> None:
-    """Check what needs no server. No password is generated: the role may exist, and have clients.
+    """Check that each declared role has a password and is not one of haop's own, without asking a server.
+
+    No password is generated: the role may exist, and have clients.
 
     Raises:
         BadConfiguration: a role has no password in `.env`, or is one of haop's own.
@@ -49,7 +51,7 @@ def check(cluster: Cluster) -> None:
 
 
 def converge(cluster: Cluster, progress: Progress) -> None:
-    """Set changed passwords; then create what is missing.
+    """Create the declared roles, databases and extensions that the primary lacks, after setting changed passwords.
 
     Raises:
         Refused: the servers contradict a declaration; nothing was created.
@@ -63,12 +65,12 @@ def converge(cluster: Cluster, progress: Progress) -> None:
         raise no_primary_error(observed, "there is no longer a primary", "haop status")
     primary = observed.primary.endpoint
     with progress.step(f"set up the roles, databases and extensions of {CONFIG}"):
-        with _session(cluster, primary, maintenance.DATABASE) as link:
-            _set_passwords(cluster, link)
-            _require_owners(spec, link)
-            _require_extensions(spec, link)
-            _create_roles(cluster, link)
-            _create_databases(cluster, link)
+        with _session(cluster, primary, maintenance.DATABASE) as session:
+            _set_passwords(cluster, session)
+            _require_owners(spec, session)
+            _require_extensions(spec, session)
+            _create_roles(cluster, session)
+            _create_databases(cluster, session)
         for database in spec.all_databases:
             if database.extensions:
                 _create_extensions(cluster, primary, database)
@@ -80,22 +82,25 @@ def _session(cluster: Cluster, primary: Endpoint, database: str, **settings: str
     admin = cluster.accounts.admin
     admin = replace(admin, database=database, session={**admin.session, **settings})
     try:
-        with connected(primary, admin, answer_seconds=_ANSWER_SECONDS) as link:
-            link.execute("SET search_path = pg_catalog; SET synchronous_commit = local")  # a standby may be missing
-            yield link
+        with connected(primary, admin, answer_seconds=_ANSWER_SECONDS) as session:
+            session.execute("SET search_path = pg_catalog; SET synchronous_commit = local")  # a standby may be missing
+            yield session
     except ConnectionFailed as error:
         hint = Hint("remove the cause, then: haop up; the details: haop logs", "up")
         raise HaopError(f"cannot set up what {CONFIG} declares: {error.message}", hint=hint) from error
 
 
-def _set_passwords(cluster: Cluster, link: BoundedConnection) -> None:
-    """Before any refusal: a copy must not keep the passwords of production."""
-    powerful, passwords = declared.roles(link), cluster.accounts.passwords(cluster.project.spec.roles)
+def _set_passwords(cluster: Cluster, session: BoundedConnection) -> None:
+    """Give the existing declared roles their passwords of `.env`; refuse to change a superuser's.
+
+    This precedes every other refusal: a staging cluster must not keep the passwords of production.
+    """
+    powerful, passwords = declared.roles(session), cluster.accounts.passwords(cluster.project.spec.roles)
     passwords = retired_passwords.others(cluster.project, passwords)
     ordinary = {role: password for role, password in passwords.items() if not powerful.get(role)}
-    if changed := roles.ensure_passwords(link, ordinary):
+    if changed := roles.ensure_passwords(session, ordinary):
         record(cluster.project, "change passwords", ", ".join(changed))
-    if role := next(iter(roles.differing_passwords(link, passwords)), None):
+    if role := next(iter(roles.differing_passwords(session, passwords)), None):
         key = cluster.project.spec.password_key(role)
         raise Refused(
             f"the role {role} exists, and has a superuser's rights: haop does not change its password",
@@ -103,9 +108,12 @@ def _set_passwords(cluster: Cluster, link: BoundedConnection) -> None:
         )
 
 
-def _require_owners(spec: ClusterSpec, link: BoundedConnection) -> None:
-    """A new owner could lock out the clients of the former one."""
-    owners = declared.owners(link)
+def _require_owners(spec: ClusterSpec, session: BoundedConnection) -> None:
+    """Refuse if a declared database exists with another owner.
+
+    A new owner could lock out the clients of the former one.
+    """
+    owners = declared.owners(session)
     for database in spec.databases:
         if (owner := owners.get(database.name, database.owner)) != database.owner:
             raise Refused(
@@ -118,9 +126,9 @@ def _require_owners(spec: ClusterSpec, link: BoundedConnection) -> None:
             )
 
 
-def _require_extensions(spec: ClusterSpec, link: BoundedConnection) -> None:
+def _require_extensions(spec: ClusterSpec, session: BoundedConnection) -> None:
     wanted = dict.fromkeys(name for database in spec.all_databases for name in database.extensions)
-    available, loaded = declared.available_extensions(link), _libraries(declared.preloaded(link))
+    available, loaded = declared.available_extensions(session), _libraries(declared.preloaded(session))
     if name := next((name for name in wanted if name not in available), None):
         where, remedy = f"PostgreSQL {spec.postgres} on this machine", "install its package"
         if spec.deployment.in_containers:
@@ -141,7 +149,7 @@ def _require_extensions(spec: ClusterSpec, link: BoundedConnection) -> None:
 
 
 def _libraries(setting: str) -> list[str]:
-    """The names in a list of libraries.
+    """Return the names in a list of libraries.
 
     >>> _libraries('auto_explain, "$libdir/pg_cron.so"'), _libraries("")
     (['auto_explain', 'pg_cron'], [])
@@ -149,38 +157,38 @@ def _libraries(setting: str) -> list[str]:
     return [PurePosixPath(name).stem for part in setting.split(",") if (name := part.strip(' "'))]
 
 
-def _create_roles(cluster: Cluster, link: BoundedConnection) -> None:
-    existing = declared.roles(link)
+def _create_roles(cluster: Cluster, session: BoundedConnection) -> None:
+    existing = declared.roles(session)
     if missing := [role for role in cluster.project.spec.roles if role not in existing]:
         for role in missing:
-            declared.create_role(link, role)
-        roles.ensure_passwords(link, cluster.accounts.passwords(missing))
+            declared.create_role(session, role)
+        roles.ensure_passwords(session, cluster.accounts.passwords(missing))
         record(cluster.project, "change roles", f"created {', '.join(missing)}")
 
 
-def _create_databases(cluster: Cluster, link: BoundedConnection) -> None:
+def _create_databases(cluster: Cluster, session: BoundedConnection) -> None:
     for database in cluster.project.spec.databases:
-        if change := roles.ensure_database(link, database.name, database.owner, cluster.secrets.monitor_user):
+        if change := roles.ensure_database(session, database.name, database.owner, cluster.secrets.monitor_user):
             record(cluster.project, "change database", change)
-    roles.ensure_reader(link, cluster.secrets.reader_password)
+    roles.ensure_reader(session, cluster.secrets.reader_password)
 
 
 def _create_extensions(cluster: Cluster, primary: Endpoint, database: DatabaseSpec) -> None:
     default_path = cluster.project.spec.parameters.get("search_path", '"$user", public')
-    with _session(cluster, primary, database.name, search_path=declared.EXTENSION_PATH) as link:
-        for name in declared.missing_extensions(link, database.extensions):
-            declared.create_extension(link, name, default_path)
+    with _session(cluster, primary, database.name, search_path=declared.EXTENSION_PATH) as session:
+        for name in declared.missing_extensions(session, database.extensions):
+            declared.create_extension(session, name, default_path)
             record(cluster.project, "change database", f"created extension {name} in {database.name}")
 
 
 def _await_replay(cluster: Cluster, primary: Endpoint, observed: ClusterStatus) -> None:
-    """So that the standbys have it all when `haop up` ends. The status reports one that is behind."""
-    with _session(cluster, primary, maintenance.DATABASE) as link:
-        token = replication.write_token(link, "haop up")
+    """Wait briefly until the standbys have replayed the new objects. The status reports a standby that is behind."""
+    with _session(cluster, primary, maintenance.DATABASE) as session:
+        token = replication.write_token(session, "haop up")
 
     def has_replayed(standby: Endpoint) -> bool:
-        with connected(standby, cluster.accounts.admin) as link:
-            return replication.replayed(link, token)
+        with connected(standby, cluster.accounts.admin) as session:
+            return replication.replayed(session, token)
 
     standbys = [node.endpoint for node in observed.replaying if observed.streams(node.name)]
     with suppress(ConnectionFailed, DeadlineExceeded):

@@ -1,4 +1,6 @@
-"""What the folder asks of a cluster. No edit of it undoes what has happened to the cluster: only a command does.
+"""The desired configuration: `haop.toml` and `.env` in the project folder, compared with the applied configuration.
+
+No edit of these files undoes what has happened to the cluster: only a command does.
 
 Records are migrated under the lock, by commands that change something. `haop status` stores only two observations: over
 hosts the open losses, and a password that an adopted application has set by itself. A restore needs that password even
@@ -25,20 +27,27 @@ _ONLY_UNDO = Hint("only haop adopt --undo ends the adoption", "adopt")
 
 @dataclass(frozen=True, slots=True)
 class DesiredConfiguration:
+    """The configuration that `haop up` would apply, and how it differs from the applied one."""
+
     project: Project  # with the folder's configuration, and the facts that it contradicts
     changes: Mapping[str, str]  # what applying it would change, by key
-    kept: tuple[Finding, ...] = ()
+    overruled: tuple[Finding, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class _Fact:
+    """A fact about the cluster that the project folder contradicts, and cannot change."""
+
     message: str
     hint: str  # names the command that owns it
     edit: Edit  # writes it into the folder's text
 
 
 def applied_project(root: Path) -> Project:
-    """As `load`. Over hosts, a host has the applied `.env` if this folder has never seen it."""
+    """Load the project with its applied configuration.
+
+    Over hosts, the applied `.env` is fetched from a host if this folder has never seen it.
+    """
     opened = loading.load(root)
     if not opened.lacks_applied_env:
         return opened
@@ -48,19 +57,19 @@ def applied_project(root: Path) -> Project:
 
 
 def needs_sql(applied: Project, wanted: Project) -> bool:
-    """Whether they differ in something that only `haop up` sets, and no restart."""
+    """Return whether two configurations differ in passwords, roles, databases or durability, which no restart sets."""
 
-    def of(project: Project) -> tuple[object, ...]:
+    def set_by_sql(project: Project) -> tuple[object, ...]:
         spec, secrets = project.spec, project.secrets()
         roles = {role: secrets.values.get(spec.password_key(role)) for role in spec.roles}
         logins = replace(secrets, values={}), secrets.admin_password, roles
         return logins, spec.durability, spec.sync_strict, spec.zero_loss, spec.all_databases
 
-    return of(applied) != of(wanted)
+    return set_by_sql(applied) != set_by_sql(wanted)
 
 
 def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
-    """Compare the folder with a project that `load` has opened. Writes nothing.
+    """Return the configuration of the project folder, with its differences from the applied one. Writes nothing.
 
     Args:
         opened: the project.
@@ -73,21 +82,21 @@ def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
         return DesiredConfiguration(opened, {})
     if identity.is_peer(opened.records, identity.id_in(opened.root)):
         message = f"{CONFIG} and {ENV} are those of the other machine; this cluster keeps its own"
-        return DesiredConfiguration(opened, {}, (_finding(message, _REWRITE.format("both")),))
-    facts = [*_service(opened)]  # first: other keys are not valid without it
+        return DesiredConfiguration(opened, {}, (_overruled(message, _REWRITE.format("both")),))
+    facts = [*_adopted_service_facts(opened)]  # first: other keys are not valid without it
     written = loading.load_folder(opened.root, *(fact.edit for fact in facts))
     _require_same_runtime(opened, written)
-    facts += [*_identity(opened, written), *_relation(opened, written), *_volumes(opened, written)]
+    facts += [*_identity_facts(opened, written), *_pairing_facts(opened, written), *_volume_facts(opened, written)]
     if has_data:
-        facts += _version(opened, written)
+        facts += _version_facts(opened, written)
     project = replace(loading.edited(written, *(fact.edit for fact in facts)), edits=())  # the folder stays the user's
     project.secrets(exposed=True)
-    kept = tuple(_finding(fact.message, fact.hint) for fact in facts)
-    return DesiredConfiguration(project, differences.unapplied(opened, project), kept)
+    overruled = tuple(_overruled(fact.message, fact.hint) for fact in facts)
+    return DesiredConfiguration(project, differences.unapplied(opened, project), overruled)
 
 
 def problem(opened: Project) -> Refused | None:
-    """Why the folder's files cannot be applied; None if they can."""
+    """Return the error that prevents applying the folder's `haop.toml` and `.env`, or None."""
     if differs(opened):
         try:
             read(opened)
@@ -97,25 +106,28 @@ def problem(opened: Project) -> Refused | None:
 
 
 def findings(opened: Project) -> Iterator[Finding]:
-    """How the folder differs from the cluster. That is information: nothing that runs reads the folder."""
+    """Yield findings on how the project folder differs from the applied configuration.
+
+    They are only information: nothing that runs reads the folder.
+    """
     if not differs(opened):
         return
     try:
-        wishes = read(opened)
+        desired = read(opened)
     except Refused as error:
         yield _not_applied(f"the folder cannot be applied: {error.message}", error.hint)
         return
-    yield from wishes.kept
-    wanted, running = wishes.project.spec.postgres, opened.spec.postgres
+    yield from desired.overruled
+    wanted, running = desired.project.spec.postgres, opened.spec.postgres
     if wanted > running:
         hint = f"set postgres = {running} again; to upgrade: haop upgrade --to {wanted}"
-        yield _finding(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
+        yield _overruled(f"{CONFIG} names PostgreSQL {wanted}, but the cluster has {running}", hint)
     elif opened.lacks_applied_env:
         from haop.runtimes.hosts.shared_files import BEHIND, TAKE_OVER  # noqa: PLC0415 - as above
 
         yield _not_applied(BEHIND, TAKE_OVER)
-    elif wishes.changes:
-        keys = [f"{key} (removed)" if change == differences.REMOVED else key for key, change in wishes.changes.items()]
+    elif desired.changes:
+        keys = [f"{key} (removed)" if change == differences.REMOVED else key for key, change in desired.changes.items()]
         yield _not_applied(
             f"changed in the folder, and not applied: {', '.join(keys)}",
             Hint("apply it: haop up", "up"),
@@ -123,7 +135,7 @@ def findings(opened: Project) -> Iterator[Finding]:
 
 
 def differs(opened: Project) -> bool:
-    """Whether the folder has other files than the applied ones, or lacks one."""
+    """Return whether the folder's `haop.toml` or `.env` is missing, or differs from the applied file."""
     if not (opened.is_applied and opened.uses_folder):
         return False
     try:
@@ -141,7 +153,7 @@ def _require_same_runtime(opened: Project, written: Project) -> None:
         )
 
 
-def _identity(opened: Project, written: Project) -> Iterator[_Fact]:
+def _identity_facts(opened: Project, written: Project) -> Iterator[_Fact]:
     from haop.project import env_file  # noqa: PLC0415 - `haop status` loads this module
 
     applied, wanted = (env_file.values(each.text(ENV)) for each in (opened, written))
@@ -156,19 +168,23 @@ def _identity(opened: Project, written: Project) -> Iterator[_Fact]:
         yield _Fact(f"the cluster keeps its {key}; {ENV} has {'another' if wanted.get(key) else 'none'}", hint, edit)
 
 
-def _relation(opened: Project, written: Project) -> Iterator[_Fact]:
-    is_related = pairing.exists(opened.records)
-    if is_related and opened.spec.has_link and not written.spec.has_link:
+def _pairing_facts(opened: Project, written: Project) -> Iterator[_Fact]:
+    is_paired = pairing.exists(opened.records)
+    if is_paired and opened.spec.has_link and not written.spec.has_link:
         message = f"{CONFIG} has no [follow], but the cluster keeps its relation to the other machine"
         yield _Fact(
-            message, _REWRITE.format(CONFIG) + "; only haop follow --stop ends the relation", _keys(opened, "follow")
+            message,
+            _REWRITE.format(CONFIG) + "; only haop follow --stop ends the relation",
+            _reset_to_applied(opened, "follow"),
         )
-    if not is_related and not opened.spec.has_link and written.spec.has_link:
+    if not is_paired and not opened.spec.has_link and written.spec.has_link:
         message = f"{CONFIG} has [follow], but no other machine is paired with this one"
-        yield _Fact(message, "remove the table; haop follow on the other machine writes it", _keys(opened, "follow"))
+        yield _Fact(
+            message, "remove the table; haop follow on the other machine writes it", _reset_to_applied(opened, "follow")
+        )
 
 
-def _service(opened: Project) -> Iterator[_Fact]:
+def _adopted_service_facts(opened: Project) -> Iterator[_Fact]:
     if not (service := opened.spec.application.service):
         return
     try:
@@ -180,31 +196,34 @@ def _service(opened: Project) -> Iterator[_Fact]:
         yield _Fact(
             f"the cluster keeps its adopted service {service}, which {CONFIG} does not name",
             f'write service = "{service}" under [endpoint] again; ' + _ONLY_UNDO,
-            _keys(opened, *keys),
+            _reset_to_applied(opened, *keys),
         )
 
 
-def _volumes(opened: Project, written: Project) -> Iterator[_Fact]:
+def _volume_facts(opened: Project, written: Project) -> Iterator[_Fact]:
     for node in written.whole.spec.nodes:
         volume = opened.whole.spec.application.volumes.get(node.name)
         if not volume or volume == node.volume:
             continue
         # The key is the user's if the volume is lost, or if its data were copied to another place.
-        if _exists(volume) and not (node.volume and _exists(node.volume)):
+        if _volume_exists(volume) and not (node.volume and _volume_exists(node.volume)):
             why = f"{node.volume} does not exist" if node.volume else f"{CONFIG} names none"
             message = f"{node.name} keeps its adopted volume {volume}; {why}"
             hint = f'write volume = "{volume}" for {node.name} again; ' + _ONLY_UNDO
             yield _Fact(message, hint, _toml_edit(partial(_set_volume, node.name, volume)))
 
 
-def _version(opened: Project, written: Project) -> Iterator[_Fact]:
-    """A newer version is a wish that `haop up` refuses, with the command for it."""
+def _version_facts(opened: Project, written: Project) -> Iterator[_Fact]:
+    """Yield a fact if the folder names an older PostgreSQL version than the data have.
+
+    A newer version stays in the desired configuration: `haop up` refuses it, and names the command for it.
+    """
     version = opened.spec.postgres
     if written.spec.postgres < version and _has_data_of_its_version(opened):
         yield _Fact(
             f"{CONFIG} names PostgreSQL {written.spec.postgres}, but the cluster keeps the {version} of its data",
             f"set postgres = {version} again, with its image or bindir; only haop upgrade --back undoes an upgrade",
-            _keys(opened, "cluster.postgres", "compose.image", "local.bindir"),
+            _reset_to_applied(opened, "cluster.postgres", "compose.image", "local.bindir"),
         )
 
 
@@ -220,7 +239,7 @@ def _has_data_of_its_version(opened: Project) -> bool:
     return any(node.server.version_num // 10_000 == opened.spec.postgres for node in nodes)
 
 
-def _exists(volume: str) -> bool:
+def _volume_exists(volume: str) -> bool:
     from haop.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
     from haop.docker.containers import Containers  # noqa: PLC0415 - the same
 
@@ -230,8 +249,8 @@ def _exists(volume: str) -> bool:
         return True
 
 
-def _keys(opened: Project, *names: str) -> Edit:
-    """The edit that gives these tables, or keys of tables, their applied values."""
+def _reset_to_applied(opened: Project, *names: str) -> Edit:
+    """Return the edit that gives these tables, or keys of tables, their applied values."""
     applied = reading.parse(reading.plain(opened.config))
 
     def change(document: dict[str, Any]) -> None:
@@ -257,15 +276,15 @@ def _set_volume(name: str, volume: str, document: dict[str, Any]) -> None:
 def _toml_edit(change: Callable[[dict[str, Any]], None]) -> Edit:
     from haop.project import toml_text  # noqa: PLC0415 - `haop status` loads this module
 
-    def of_text(text: str) -> str:
+    def edit_text(text: str) -> str:
         document = toml_text.parse(text)
         change(document)
         return toml_text.with_document(text, document)
 
-    return Edit(CONFIG, of_text)
+    return Edit(CONFIG, edit_text)
 
 
-def _finding(message: str, hint: str) -> Finding:
+def _overruled(message: str, hint: str) -> Finding:
     return Finding(code="folder-overruled", severity=Severity.INFO, message=message, hint=hint)
 
 

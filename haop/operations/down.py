@@ -75,7 +75,7 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
 
 
 def deletion_question(project: Project) -> str:
-    """What to ask before the data are deleted.
+    """Return the question that the operator must confirm before the cluster's data are deleted.
 
     Raises:
         Refused: `haop.toml` or `.env` cannot be used.
@@ -90,7 +90,7 @@ def deletion_question(project: Project) -> str:
 
 
 def stop_order(cluster: Cluster, nodes: Sequence[str], orphans: Sequence[str] = ()) -> list[str]:
-    """The running services but the guard, in the order in which they stop."""
+    """Return the running services but the guard, in the order in which they stop."""
     spec, runtime = cluster.project.spec, cluster.runtime
     sidecars = [name for name, sidecar in spec.sidecars.items() if not sidecar.is_guard][::-1]
     running = {name for name in (*sidecars, *nodes) if runtime.state(name).state in {State.RUNNING, State.PAUSED}}
@@ -114,7 +114,10 @@ def _forget_data(cluster: Cluster) -> None:
 
 
 def _check_adopted(cluster: Cluster) -> None:
-    """An adopted volume is kept: it must have the newest data, and be able to start without the others."""
+    """Refuse to delete the volumes if the node with the adopted volume is not the primary.
+
+    An adopted volume is kept: it must have the newest data, and be able to start without the others.
+    """
     engine, runtime, spec = cluster.engine, cluster.runtime, cluster.project.spec
     for name in spec.application.volumes:
         if runtime.state(name).state is State.ABSENT:

@@ -22,7 +22,7 @@ _FIXED = re.compile(
 
 
 def cnpg(cluster: Cluster, *, physical: bool) -> str:
-    """A manifest for CloudNativePG, whose new cluster copies this one. It has no secrets.
+    """Return a manifest for a CloudNativePG cluster that imports this cluster's data. It has no secrets.
 
     Args:
         cluster: a running cluster.

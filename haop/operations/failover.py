@@ -18,7 +18,7 @@ _FOLLOW_SECONDS = 60.0
 
 
 def plan(cluster: Cluster, to: str | None, *, accept_loss: bool = False) -> Promotion:
-    """The plan; changes nothing.
+    """Return which node a failover would promote and which nodes it would fence. Changes nothing.
 
     Raises:
         Refused: a primary answers; or acknowledged writes may be lost, and the operator has not accepted that.
@@ -37,7 +37,7 @@ def plan(cluster: Cluster, to: str | None, *, accept_loss: bool = False) -> Prom
 def execute(
     cluster: Cluster, to: str | None, note: EventCallback, *, accept_loss: bool = False, without: Collection[str] = ()
 ) -> Promotion:
-    """Fail over. Returns what was done.
+    """Fence the failed primary, promote a standby, and return what was done.
 
     Args:
         cluster: a cluster without a reachable primary.

@@ -11,7 +11,7 @@ from haop.system.progress import Progress
 
 
 def repair(cluster: Cluster, progress: Progress) -> str:
-    """Repair the cluster; returns the primary's name."""
+    """Bring the cluster up after an interrupted drill or switchover, and return the primary's name."""
     record = intent.read(cluster.project)
     with audited(cluster.project, "drill heal", node=record.node if record else None) as outcome:
         primary = up(cluster, progress, declarations=False).status.primary

@@ -11,7 +11,7 @@ from haop.system.progress import Progress
 
 
 def before_plan(cluster: Cluster, progress: Progress) -> None:
-    """Get the images that a running cluster lacks, and admit other operators meanwhile.
+    """Pull or build the images that the hosts of a running cluster lack, with the command lock released meanwhile.
 
     Raises:
         Refused: another command has changed the cluster by then.
@@ -26,17 +26,17 @@ def before_plan(cluster: Cluster, progress: Progress) -> None:
     if lacking:
         # No plan rests on the roles yet. A failure is reported as above.
         with command_lock.released_for_images(cluster.project, with_roles=False), suppress(HaopError):
-            _get(cluster, lacking, progress)
+            _pull_or_build(cluster, lacking, progress)
 
 
 def before_stop(cluster: Cluster, names: Collection[str], progress: Progress) -> None:
-    """Get the images with which these running services will be created again."""
+    """Pull or build the images that the hosts lack to recreate the named services."""
     if not (cluster.project.spec.hosts and names):
         return
     services = {name: each for name, each in cluster.services().items() if name in names}
     if lacking := _without_image(cluster, services):
         try:
-            _get(cluster, lacking, progress)
+            _pull_or_build(cluster, lacking, progress)
         except Refused as error:  # the configuration is applied already
             raise HaopError(error.message, hint=error.hint) from error
 
@@ -50,7 +50,7 @@ def _without_image(cluster: Cluster, services: Mapping[str, Service]) -> Mapping
     return lacking
 
 
-def _get(cluster: Cluster, services: Mapping[str, Service], progress: Progress) -> None:
+def _pull_or_build(cluster: Cluster, services: Mapping[str, Service], progress: Progress) -> None:
     from haop.docker.compose import pull  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - slow, and only needed over hosts
     from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - the same

@@ -60,7 +60,7 @@ def join(folder: Path, name: str | None = None) -> Joined:
     root = None
     with suppress(Refused):
         root = projects.find(folder)
-    if not root and (joined := _of_moved_application(folder, name)):
+    if not root and (joined := _join_moved_application(folder, name)):
         return joined
     found = _project(root) if root else None
     if found and name not in {None, found.spec.name}:
@@ -87,12 +87,15 @@ def join(folder: Path, name: str | None = None) -> Joined:
 
 
 def is_restorable(root: Path) -> bool:
-    """Whether `restore_over_hosts` can find the hosts."""
+    """Return whether a configuration exists from which `restore_over_hosts` could restore the project folder."""
     return location.is_project(root) or guests.stored_configuration(name_from(root)) is not None
 
 
 def restore_over_hosts(root: Path, name: str | None = None) -> Joined:
-    """Write what git has removed of a moved application's project, even all of it."""
+    """Restore the missing `haop.toml`, `.env` and CA of a cluster that has moved to several hosts.
+
+    git may have removed them from the application's folder, or even the whole project.
+    """
     written: tuple[str, ...] = ()
     if not (root / CONFIG).exists():
         location.require_trusted_place(root)
@@ -106,8 +109,11 @@ def restore_over_hosts(root: Path, name: str | None = None) -> Joined:
     return replace(joined, written=(*written, *joined.written))
 
 
-def _of_moved_application(folder: Path, name: str | None) -> Joined | None:
-    """Without this, the folder of the cluster over hosts would get the files of the one that has moved there."""
+def _join_moved_application(folder: Path, name: str | None) -> Joined | None:
+    """Restore the project of an application whose database has moved to several hosts; return None for any other.
+
+    Without this, its folder would get the files of the former cluster on this machine.
+    """
     root = next(location.named_by_compose_files(folder), folder)
     if not guests.stored_configuration(name or name_from(root)):
         return None
@@ -119,7 +125,7 @@ def _of_moved_application(folder: Path, name: str | None) -> Joined | None:
 
 
 def _project(root: Path) -> Project:
-    """With the applied configuration only if the folder has no `haop.toml`."""
+    """Load the project from the folder's `haop.toml`, or from the applied configuration if that file is missing."""
     if (root / CONFIG).exists():
         return load_folder(root)
     applied_here = projects.load_for_guard(root)  # also of a cluster that has never run
@@ -150,7 +156,7 @@ def _choose(name: str | None, folder: Path) -> str:
 
 
 def complete(root: Path, files: applied.Files, name: str) -> Joined:
-    """Write those of a cluster's applied files that exactly this folder lacks."""
+    """Write the files of a cluster's applied configuration that the folder `root` lacks, and render `stack/`."""
     if not files:
         hint = Hint(
             f"restore {ENV} and .haop from a backup; or write a new {ENV} from {ENV}.example, then: haop up", "up"

@@ -26,7 +26,7 @@ def merged(
     until: datetime | None = None,
     last: int | None = None,
 ) -> Iterator[LogLine]:
-    """The log entries of these nodes, oldest first; without names, of all nodes, with haop's own events.
+    """Return the log entries of the named nodes, oldest first; without names, of all nodes, with haop's own events.
 
     `last` counts the entries of all nodes together, that exist now and pass the filters.
 
@@ -57,7 +57,7 @@ def merged(
 
 
 def collapse_repeats(lines: Iterable[LogLine]) -> Iterator[tuple[LogLine, int]]:
-    """Each entry with its number of consecutive repeats: clients that retry fill a log with the same entry."""
+    """Yield each log entry once with its number of consecutive repeats, as clients that retry cause them."""
     for _, equal in groupby(lines, lambda line: (line.node, line.level, line.client, line.message)):
         yield next(equal), 1 + sum(1 for _ in equal)  # noqa: B031 - the first, then those after it
 
@@ -70,7 +70,7 @@ def events(
     last: int | None = None,
     warn: Callable[[str], None] = lambda _: None,
 ) -> Iterator[Event]:
-    """The audit trail, with the unexpected exits of services, and over several hosts with the events in etcd.
+    """Return the audit trail, merged with the unexpected exits of services and, over hosts, the events in etcd.
 
     Args:
         project: the project.
@@ -95,14 +95,14 @@ def events(
 
 
 def format_event(event: Event) -> str:
-    """An event in one line."""
+    """Return an event in one line."""
     parts = [event.actor, event.action, event.node or "", event.outcome]
     duration = "" if event.duration_seconds is None else f" in {event.duration_seconds:.1f} s"
     return " ".join(part for part in parts if part) + duration + (f": {event.detail}" if event.detail else "")
 
 
 def with_logs(spec: ClusterSpec) -> list[str]:
-    """The nodes, and the other services whose logs haop can read."""
+    """Return the names of the nodes, and of the other services whose logs haop can read."""
     known = [*(node.name for node in spec.nodes), *(name for name, each in spec.sidecars.items() if each.logs_as_node)]
     if spec.hosts:
         known += [*spec.voters, *(f"{WATCHER}{host.name}" for host in spec.hosts.machines)]

@@ -1,4 +1,4 @@
-"""A home that a boot or an operator has removed: commands fill it again, and `haop status` names it."""
+"""A state directory that a boot or an operator has removed: commands restore it, and `haop status` reports it."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -11,7 +11,10 @@ from haop.project import STATE, Project, identity, loading, records
 
 
 def refill(root: Path) -> None:
-    """Before a command reads the records. Docker is asked only if the folder's links lead to a home that is gone."""
+    """Restore the project's state directory from its mirror in a Docker volume, if the directory is lost.
+
+    Call it before a command reads the records. Docker is asked only if the project folder's links lead nowhere.
+    """
     if records.linked_home(root / STATE) and identity.records_of(root) == root / STATE:
         with suppress(BadConfiguration):  # the command reports it
             if (project := loading.load(root)).is_home_lost:
@@ -21,6 +24,7 @@ def refill(root: Path) -> None:
 
 
 def findings(project: Project) -> Iterator[Finding]:
+    """Yield a warning if the cluster's state directory is missing."""
     if project.is_home_lost:
         yield Finding(
             code="home-missing",

@@ -25,19 +25,22 @@ _WATCHING: ContextVar["Outage | None"] = ContextVar("watching", default=None)  #
 
 
 class Outage:
-    """One that `haop up` ends. A command with another way out has a subclass."""
+    """Starts the database with `haop up` after a failed command has left it down.
+
+    A command with another way out has a subclass.
+    """
 
     def __init__(self, cluster: Cluster, progress: Progress, earlier: Collection[str] = ()) -> None:
-        """`earlier` are the `causes` that are not this command's doing."""
+        """Ignore the `causes` in `earlier`, which are not this command's doing."""
         self.project, self.progress, self.earlier = cluster.project, progress, earlier
 
     @property
     def cluster(self) -> Cluster:
-        """Loaded again: the command may have applied another configuration, and replaced containers."""
+        """The cluster, loaded again: the command may have applied another configuration, and replaced containers."""
         return Cluster.of(desired_configuration.applied_project(self.project.root))
 
     def cause(self) -> str | None:
-        """Why clients have no database now; None if they have one."""
+        """Return why clients have no database now; None if they have one."""
         return next((each for each in causes(self.cluster) if each not in self.earlier), None)
 
     def start(self) -> None:
@@ -48,16 +51,20 @@ class Outage:
         up_steps.run_unattended(cluster, self.progress)
 
     def result(self) -> str:
-        """The last line after a start."""
+        """Return the error's last line for a database that runs again."""
         return "the database runs again"
 
     def remedy(self) -> str:
-        """What to type while the database is down."""
+        """Return the hint that tells the operator how to start the database."""
         return Hint("remove the cause, then: haop up", "up")
 
     @contextmanager
     def ended_on_error(self, *unless: type[Exception]) -> Iterator[None]:
-        """Open it before the stop. Of nested ones only the outermost acts; Ctrl-C starts nothing."""
+        """Start the database if the block fails and leaves it down, and add the result to the error as a note.
+
+        Enter it before the stop. Of nested blocks only the outermost acts. Ctrl-C and the errors of `unless` start
+        nothing.
+        """
         is_outermost = not _WATCHING.get()
         if is_outermost:
             _WATCHING.set(self)
@@ -94,7 +101,10 @@ class Outage:
 
 
 def watched(cluster: Cluster, progress: Progress) -> AbstractContextManager[None]:
-    """`Outage.ended_on_error` for a cluster that has a primary now. One that is down already is not started."""
+    """Return a context that starts the database again if its block fails and leaves the database down.
+
+    A cluster that has no primary at this call is not started.
+    """
     try:
         if _WATCHING.get() or NO_PRIMARY in (earlier := causes(cluster)):
             return nullcontext()
@@ -105,14 +115,17 @@ def watched(cluster: Cluster, progress: Progress) -> AbstractContextManager[None
 
 @contextmanager
 def asking() -> Iterator[None]:
-    """An error at a question starts nothing: another command may have stopped the cluster on purpose meanwhile."""
+    """Turn off the automatic start of the database for errors in the block, which asks the operator a question.
+
+    Another command may have stopped the cluster on purpose meanwhile.
+    """
     token = _WATCHING.set(None)
     yield
     _WATCHING.reset(token)
 
 
 def causes(cluster: Cluster) -> list[str]:
-    """Why clients have no database. Raises `HaopError` if haop cannot see that."""
+    """Return why clients have no database. Raises `HaopError` if haop cannot see that."""
     observed = blindness.observe(cluster.engine.observe, cluster.runtime, cluster.engine.role_on_disk)
     if observed.refusing_primary in observed.blocked:
         raise HaopError(blockage(observed.blocked))
@@ -123,7 +136,7 @@ def causes(cluster: Cluster) -> list[str]:
 
 
 def stopped_routes(cluster: Cluster) -> list[str]:
-    """Those `causes` that are an endpoint or a pooler."""
+    """Return "NAME is stopped" for each endpoint or pooler to the primary that is stopped or missing."""
     names = (name for name, each in cluster.project.spec.sidecars.items() if each.leads_to == "primary")
     return [
         f"{name} is stopped" for name in names if cluster.runtime.state(name).state in {State.STOPPED, State.ABSENT}

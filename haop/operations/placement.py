@@ -15,13 +15,18 @@ from haop.system.progress import Progress
 
 
 def for_up(cluster: Cluster, progress: Progress) -> Cluster:
-    """The cluster with the best placement; what did not work at the last `haop up` is tried again."""
+    """Choose and store where the records and the guard are on this machine, and return the cluster with that choice.
+
+    What did not work at the last `haop up` is tried again.
+    """
     return cluster if cluster.deployment is not COMPOSE else adopt(cluster, _best(cluster, progress))
 
 
 @contextmanager
-def kept_on_error(project: Project) -> Iterator[None]:
-    """A cluster that has got no home keeps its placement: else another command than `haop up` would move its guard.
+def restored_on_error(project: Project) -> Iterator[None]:
+    """Restore the stored placement if the block fails before the cluster has got a state directory.
+
+    Otherwise another command than `haop up` would move its guard.
 
     A refusal does not record this machine's cgroup driver either, which would change what `haop render` writes.
     """
@@ -38,7 +43,10 @@ def kept_on_error(project: Project) -> Iterator[None]:
 
 
 def for_render(cluster: Cluster) -> Cluster:
-    """The cluster with a placement that `docker compose up` can start. Only `haop up` moves a guard that has run."""
+    """Store a placement of records and guard that `docker compose up` can start, and return the cluster with it.
+
+    Only `haop up` moves a guard that has run.
+    """
     if cluster.deployment is not COMPOSE:
         return cluster
     best, before = _best(cluster, None), cluster.project.placement
@@ -49,7 +57,7 @@ def for_render(cluster: Cluster) -> Cluster:
 
 
 def adopt(cluster: Cluster, chosen: Placement) -> Cluster:
-    """Store a placement; returns the cluster with it."""
+    """Store where the cluster's records and guard are, and return the cluster with that placement."""
     project = cluster.project
     if chosen != placement.read(project.records) or not PLACEMENT.exists(project):
         PLACEMENT.write(project.records, chosen)

@@ -24,30 +24,33 @@ _DISABLED = "SELECT DISTINCT subname::text FROM pg_subscription WHERE NOT subena
 
 
 def prepare(cluster: Cluster, progress: Progress) -> Replacement | None:
-    """The tasks that are left, before the standbys start. Their clones may take hours, and `zero_loss` cannot wait."""
+    """Return the pending post-restore tasks, after starting the WAL archive early if `zero_loss` needs that.
+
+    Call it before the standbys start. Their clones may take hours, and `zero_loss` cannot wait.
+    """
     record = replacement.pending(cluster.project)
     if not (record and cluster.project.spec.zero_loss and record.is_other_cluster):
         return record
     if {Task.START, Task.ARCHIVE} <= {*record.tasks} and cluster.engine.observe().primary:
         with suppress(HaopError, OSError):  # it is tried again in its turn
-            _do(cluster, Task.ARCHIVE, record, progress)
+            _run_task(cluster, Task.ARCHIVE, record, progress)
             replacement.write(cluster.project, record := _without(record, Task.ARCHIVE))
     return record
 
 
 def begin_archive(cluster: Cluster, record: Replacement) -> None:
-    """Let the archive of an adopted database start while the guard does. `complete` waits for it.
+    """Start the WAL archive of a newly adopted database, while the guard starts. `complete` waits for the archive.
 
     Call it after the clones: its first backup would read the whole primary at the same time as they do.
     """
     is_first = record.by == replacement.ADOPT and not (record.are_older or record.is_other_cluster)
     if is_first and {Task.START, Task.ARCHIVE} <= {*record.tasks} and cluster.engine.observe().primary:
         with suppress(HaopError, OSError):  # it is tried again in its turn
-            _do(cluster, Task.ARCHIVE, record, NO_PROGRESS)
+            _run_task(cluster, Task.ARCHIVE, record, NO_PROGRESS)
 
 
 def complete(cluster: Cluster, record: Replacement, progress: Progress) -> status.Assessment:
-    """Do the tasks that are left, and write through each route of clients."""
+    """Do the pending post-restore tasks, test a write through each route of clients, and return the status."""
     project, warnings = cluster.project, list[str]()
     if Task.START in record.tasks and record.are_older:
         if record.by == replacement.MOVE_BACK:
@@ -58,7 +61,7 @@ def complete(cluster: Cluster, record: Replacement, progress: Progress) -> statu
         if task is Task.ROUTES or (task is Task.BACKUP and Task.ARCHIVE in record.failures):
             continue
         try:
-            warnings += _do(cluster, task, record, progress)
+            warnings += _run_task(cluster, task, record, progress)
             record = _without(record, task)
         except (HaopError, OSError) as error:
             record = _failed(record, task, error)
@@ -81,7 +84,7 @@ def complete(cluster: Cluster, record: Replacement, progress: Progress) -> statu
 def _refused_writes(cluster: Cluster, progress: Progress) -> list[Finding]:
     with progress.step("write through each route of clients"):
         failed = [*routes.failures(cluster, _routes(cluster))]
-    if unfit := [each.node for each in failed if each.node and _may_be_unfit(cluster, each.node)]:
+    if unfit := [each.node for each in failed if each.node and _may_run_other_version(cluster, each.node)]:
         with tolerated(f"{', '.join(unfit)} could not be restarted"):
             restart_sidecars(cluster, unfit, progress)
         return [*routes.failures(cluster, _routes(cluster))]
@@ -93,7 +96,7 @@ def _without(record: Replacement, task: Task) -> Replacement:
 
 
 def disabled_subscriptions(cluster: Cluster) -> tuple[str, ...]:
-    """Their names, as the primary has them; none if there is no primary."""
+    """Return the names of the primary's disabled logical subscriptions; none if there is no primary."""
     if not (primary := cluster.engine.observe().primary):
         return ()
     with cluster.connected(primary.name) as session:
@@ -106,15 +109,15 @@ def _disable_subscriptions(cluster: Cluster) -> None:
             session.execute("SET synchronous_commit = local; UPDATE pg_subscription SET subenabled = false")
 
 
-def _do(cluster: Cluster, task: Task, record: Replacement, progress: Progress) -> list[str]:
+def _run_task(cluster: Cluster, task: Task, record: Replacement, progress: Progress) -> list[str]:
     if task is Task.DECLARATIONS:
         declared.check(cluster)
         declared.converge(cluster, progress)
     return [each for feature in features() for each in feature.after_replacement(cluster, task, record, progress)]
 
 
-def _may_be_unfit(cluster: Cluster, name: str) -> bool:
-    """Whether it may still run the script of another version."""
+def _may_run_other_version(cluster: Cluster, name: str) -> bool:
+    """Return whether the named sidecar may still run the script of another PostgreSQL version."""
     sidecar = cluster.project.spec.sidecars.get(name)
     return bool(sidecar and sidecar.fits_version)
 

@@ -12,7 +12,7 @@ Seed: TypeAlias = Callable[[Cluster, str, Progress], list[str]]
 
 
 def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
-    """The plan; changes nothing.
+    """Return how the node would become a standby of the primary again. Changes nothing.
 
     Raises:
         Refused: there is no such node, it is the primary, or it needs a rebuild.
@@ -22,7 +22,7 @@ def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
 
 
 def rejoin(cluster: Cluster, node: str, note: EventCallback) -> str:
-    """Rejoin the node. Returns how it became a standby, and which of its WAL was kept."""
+    """Make the node a standby again, by a rewind if needed. Return how, and which of its WAL was kept."""
     with audited(cluster.project, "rejoin", node=node) as outcome:
         decision = cluster.engine.rejoin(node).run(NO_PROGRESS, note)
         outcome.detail = "; ".join(filter(None, (decision, cluster.engine.save_discarded_wal())))
@@ -30,7 +30,7 @@ def rejoin(cluster: Cluster, node: str, note: EventCallback) -> str:
 
 
 def plan_rebuild(cluster: Cluster, node: str) -> str:
-    """The plan, in a sentence; changes nothing.
+    """Return a sentence on how the node's data would be replaced by a new clone. Changes nothing.
 
     Raises:
         Refused: there is no such node, or it is the primary.
@@ -41,7 +41,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
 
 
 def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | None = None) -> str:
-    """Rebuild the node. Returns how it became a standby, and which of its WAL was kept.
+    """Replace the node's data by a new clone. Return how it became a standby, and which of its WAL was kept.
 
     Args:
         cluster: the cluster.

@@ -46,7 +46,7 @@ class Rendering:
 
 
 def compare(project: Project, files: Mapping[str, str]) -> Rendering:
-    """The changes that writing these files would make."""
+    """Return the changes that writing `files` to `stack/` would make."""
     diffs = {}
     for name, wanted in files.items():
         present = _read(project.stack / name)
@@ -57,7 +57,7 @@ def compare(project: Project, files: Mapping[str, str]) -> Rendering:
 
 
 def edited(project: Project, changes: Rendering) -> tuple[str, ...]:
-    """The files among these that were edited since haop wrote them."""
+    """Return the outdated files of `stack/` that were edited by hand since haop wrote them."""
     manifest, texts = _manifest(project), {name: _read(project.stack / name) for name in changes.diffs}
     others = {name: text for name, text in texts.items() if text is not None and manifest.get(name) != _digest(text)}
     changed = (name for name, text in others.items() if not rendering.is_unedited(text))
@@ -65,7 +65,7 @@ def edited(project: Project, changes: Rendering) -> tuple[str, ...]:
 
 
 def check(project: Project, files: Mapping[str, str]) -> Rendering:
-    """The changes that `write` would make.
+    """Return the changes that writing `files` to `stack/` would make, unless that would overwrite an edit.
 
     Raises:
         Refused: a file was edited by hand.
@@ -95,7 +95,9 @@ def refresh(cluster: Cluster, progress: Progress = NO_PROGRESS) -> Rendering:
 
 
 def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False) -> Rendering:
-    """Write `stack/` for a command that needs it. If applied or urgent, edited files are moved away.
+    """Render the cluster's files into `stack/`, and return the changes.
+
+    Files that were edited by hand are moved away if the configuration is the applied one, or with `is_urgent`.
 
     Raises:
         Refused: otherwise, if a file was edited by hand.
@@ -114,7 +116,7 @@ def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False
 
 
 def write(project: Project, files: Mapping[str, str]) -> Rendering:
-    """Write the outdated files. Returns what has changed.
+    """Write those of `files` that are outdated in `stack/`, and return the changes.
 
     Raises:
         Refused: a file was edited by hand.
@@ -140,7 +142,7 @@ def write(project: Project, files: Mapping[str, str]) -> Rendering:
 
 
 def update(project: Project, name: str, text: str) -> None:
-    """Write one script, and leave the other files for `haop up`.
+    """Write one script of `stack/`, and leave the other files for `haop up`.
 
     Raises:
         Refused: it was edited by hand.
@@ -151,7 +153,7 @@ def update(project: Project, name: str, text: str) -> None:
 
 
 def summary(names: Collection[str]) -> str:
-    """The names of files in one line, with the files of each folder only counted.
+    """Return the names of files in one line, with the files of each folder only counted.
 
     >>> summary(["compose.yaml", "app/a.py", "app/haop/b.py", "node.sh"]), summary([f"app/{n}" for n in range(3)])
     ('compose.yaml, node.sh, app/ (2 files)', 'app/ (3 files)')
@@ -166,7 +168,7 @@ def summary(names: Collection[str]) -> str:
 
 
 def changed_programs(project: Project) -> tuple[str, ...]:
-    """The programs that have changed since the last `haop up`, a line for each; none if there was no `haop up`."""
+    """Return a line for each image, program or library of `haop.toml` that has changed since the last `haop up`."""
     if not (last := PROGRAMS.read_if_intact(project)):
         return ()
     before, by, at = dict(last.programs), last.by, last.at
@@ -179,7 +181,7 @@ def changed_programs(project: Project) -> tuple[str, ...]:
 
 
 def remember_programs(project: Project) -> None:
-    """Record the current programs, for the next call of `changed_programs`."""
+    """Record the images, programs and libraries that `haop.toml` names, for `changed_programs`."""
     at = SYSTEM_CLOCK.now().astimezone().strftime("%Y-%m-%d %H:%M")
     PROGRAMS.write(project, Programs(actor(), at, dict(_programs(project))))
 
@@ -211,7 +213,7 @@ def _programs(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def _checksum(folder: Path) -> str:
-    """The name of a folder, with a checksum of its files."""
+    """Return the name of a folder, with a checksum of its files."""
     checksum = hashlib.sha256()
     for path in sorted(folder.glob("*")):
         if path.is_file():

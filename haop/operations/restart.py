@@ -34,7 +34,7 @@ def prepare(cluster: Cluster, progress: Progress) -> Sequence[str]:
 
 
 def is_primary(cluster: Cluster, name: str) -> bool:
-    """Whether that node is primary, or would start as primary."""
+    """Return whether the named node is primary, or would start as primary."""
     return cluster.may_be_primary(cluster.require_node(name))
 
 
@@ -89,7 +89,7 @@ def rolling(
         prepare_switchover(cluster, None, progress)
     with outage.watched(cluster, progress), audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
-        with _refusal_only_at_first(cluster), planned_stop(cluster) as note:
+        with _failing_after_first_restart(cluster), planned_stop(cluster) as note:
             cluster.engine.restart(progress, only, rolling=True, outdated=outdated, note=note)
         primary = cluster.engine.observe().primary
         name = primary.name if primary else "no node"
@@ -98,8 +98,8 @@ def rolling(
 
 
 @contextmanager
-def _refusal_only_at_first(cluster: Cluster) -> Iterator[None]:
-    """A switchover that is refused after a node was restarted is a failure: a refusal means that nothing changed."""
+def _failing_after_first_restart(cluster: Cluster) -> Iterator[None]:
+    """Turn a refusal in the block into a failure if a node was restarted: a refusal means that nothing changed."""
     before = {(node.name, node.server.started_at) for node in cluster.engine.observe().reachable}
     try:
         yield

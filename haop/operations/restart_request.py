@@ -36,7 +36,10 @@ def run(cluster: Cluster, node: str | None, operator: Operator, *, rolling: bool
 
 
 def _prepare(cluster: Cluster, operator: Operator) -> tuple[Cluster, Sequence[str]]:
-    """A node that restarts with a new password could not replicate before the primary has it, too."""
+    """Apply the configuration, by `haop up` if it needs SQL. Return the cluster and its outdated services.
+
+    A node that restarts with a new password could not replicate before the primary has it, too.
+    """
     before = desired_configuration.applied_project(cluster.project.root)
     if desired_configuration.needs_sql(before, cluster.project) and Cluster.of(before).engine.observe().primary:
         if intent.read(cluster.project) or cluster.engine.plan_host_changes():  # these have questions of their own

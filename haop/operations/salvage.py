@@ -20,7 +20,7 @@ LIMIT = 2**30
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiscardedWal:
-    """One folder; values that its `meta.json` lacks are None."""
+    """A folder of WAL that a rewind or a rebuild discarded; values that its `meta.json` lacks are None."""
 
     name: str
     node: str | None
@@ -33,7 +33,7 @@ class DiscardedWal:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A WAL segment file in one of the folders."""
+    """A segment file in a folder of discarded WAL."""
 
     name: str  # FOLDER/FILE
     node: str
@@ -43,24 +43,24 @@ class Segment:
 
 
 def list_folders(project: Project) -> tuple[DiscardedWal, ...]:
-    """All folders, oldest first."""
+    """Return all folders of discarded WAL, oldest first."""
     folders = (path for path in _root(project).glob("[!.]*") if path.is_dir() and not path.is_symlink())
     return tuple(sorted(map(_read_folder, folders), key=lambda kept: (kept.kept_at, kept.name)))
 
 
 def segments(project: Project, since: datetime) -> tuple[Segment, ...]:
-    """The WAL segments that were discarded at or after `since`, oldest first."""
+    """Return the WAL segments that were discarded at or after `since`, oldest first."""
     recent = (kept for kept in list_folders(project) if kept.kept_at >= since.replace(microsecond=0))
     return tuple(segment for kept in recent if kept.node for segment in _segments(project, kept, kept.node))
 
 
 def size(project: Project) -> int:
-    """The total size in bytes, remains of interrupted commands included."""
+    """Return the size of all discarded WAL in bytes, remains of interrupted commands included."""
     return _bytes(_root(project))
 
 
 def select_folders(project: Project, names: Collection[str]) -> tuple[DiscardedWal, ...]:
-    """The folders with these names.
+    """Return the folders of discarded WAL that have the given names.
 
     Raises:
         Refused: there is no folder with one of the names.
@@ -74,7 +74,7 @@ def select_folders(project: Project, names: Collection[str]) -> tuple[DiscardedW
 
 
 def remove(project: Project, kept: Sequence[DiscardedWal]) -> None:
-    """Delete these folders permanently, and the remains of an interrupted removal."""
+    """Delete the given folders of discarded WAL permanently, and the remains of an interrupted removal."""
     with audited(project, "salvage remove") as outcome:
         for each in kept:
             (_root(project) / each.name).rename(_root(project) / f".removing-{each.name}")

@@ -47,7 +47,7 @@ def restart_sidecars(cluster: Cluster, names: Sequence[str], progress: Progress)
 
 
 def _await_service(cluster: Cluster, names: Sequence[str]) -> None:
-    """An archive, a pooler or an endpoint needs a moment to find the primary. If it does not, the status says why."""
+    """Wait until the restarted archives, poolers and endpoints have found the primary; else the status says why."""
 
     def is_archiving() -> bool:
         observed = cluster.engine.observe()

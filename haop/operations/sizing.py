@@ -21,13 +21,13 @@ _CGROUP_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory
 
 
 def measure(spec: ClusterSpec, folder: Path) -> Machine | None:
-    """The machine on which the nodes of a project in this folder will run; None if it is unknown, or not asked for."""
+    """Return the memory and free disk of the nodes' machine; None if they are unknown, or sizing is turned off."""
     if os.environ.get(SIZING) == "off":
         return None
     if spec.hosts:
-        return _of_hosts(spec)
+        return _measure_hosts(spec)
     if spec.deployment.in_containers:
-        return _of_docker()
+        return _measure_docker()
     return Machine(_memory(), _free_disk(next(path for path in (folder, *folder.parents) if path.exists())))
 
 
@@ -49,7 +49,10 @@ def require_memory(spec: ClusterSpec) -> None:
 
 
 def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
-    """A warning if shared_buffers take half of `[compose] memory`, or all of the machine's: nodes would be killed."""
+    """Return a warning if shared_buffers exceed half of `[compose] memory`, or the machine's memory.
+
+    The nodes would be killed.
+    """
     buffers = _shared_buffers(spec)
     if spec.compose.memory and buffers > (limit := parse_size(spec.compose.memory)) / 2:
         memory, remedy = f"each node's memory limit is {size(limit)}", "a quarter of the limit, or raise compose.memory"
@@ -67,7 +70,7 @@ def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
 
 
 def _shared_buffers(spec: ClusterSpec) -> int:
-    """In bytes; 0 if haop.toml has none, or has it in a form that only PostgreSQL reads."""
+    """Return shared_buffers in bytes; 0 if haop.toml has none, or has it in a form that only PostgreSQL reads."""
     text = {**spec.sizing, **spec.parameters}.get("shared_buffers", "0")
     try:
         return int(text) * 8192 if text.isdecimal() else parse_size(text)
@@ -80,8 +83,11 @@ def _hint(spec: ClusterSpec, remedy: str) -> str:
     return Hint(f"set shared_buffers under [postgres.{table}] to {remedy}", includes=[remedy])
 
 
-def _of_docker() -> Machine | None:
-    """Docker's machine may be a virtual one, with less memory and a disk of its own."""
+def _measure_docker() -> Machine | None:
+    """Return the memory and free disk of Docker's machine; None if Docker does not answer.
+
+    Docker's machine may be a virtual one, with less memory and a disk of its own.
+    """
     from haop.docker import engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
 
     try:
@@ -92,8 +98,8 @@ def _of_docker() -> Machine | None:
     return Machine(int(info["MemTotal"]), _free_disk(Path(info["DockerRootDir"])))
 
 
-def _of_hosts(spec: ClusterSpec) -> Machine | None:
-    """The least memory and the least disk that a node has on its host: any node may become the primary."""
+def _measure_hosts(spec: ClusterSpec) -> Machine | None:
+    """Return the least memory and the least disk that a node has on its host: any node may become the primary."""
     from haop.docker import engine  # noqa: PLC0415 - see above
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - see above
 
@@ -117,7 +123,7 @@ def _of_hosts(spec: ClusterSpec) -> Machine | None:
 
 
 def _memory() -> int:
-    """The machine's memory, or the limit of the container in which haop runs."""
+    """Return the machine's memory, or the limit of the container in which haop runs."""
     limits = [os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")]
     for path in _CGROUP_LIMITS:
         with suppress(OSError, ValueError):  # no such file, or "max"

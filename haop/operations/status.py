@@ -29,7 +29,7 @@ from haop.system.waiting import in_background
 
 _LOG = logging.getLogger(__name__)
 
-_Parts: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
+_Examinations: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
 _Missing: TypeAlias = dict[str, Collection[Part]]
 
 
@@ -57,9 +57,11 @@ def observe(cluster: Cluster) -> Assessment:
 
 
 def obstacle(cluster: Cluster, *, despite_stopped: bool = False) -> Finding | None:
-    """Like `blocking_finding` of `observe`, but without examining the parts that cannot block a switchover.
+    """Query the cluster, and return the first finding that blocks a switchover, or None.
 
-    With `despite_stopped`, a standby that is stopped, or whose host does not answer, is none.
+    What cannot block a switchover is not examined.
+
+    With `despite_stopped`, a standby that is stopped, or whose host does not answer, blocks nothing.
     """
     found = _observe(cluster, whole=False)
     away = {node.name for node in found.status.nodes if node.service.state in {State.STOPPED, State.UNKNOWN}}
@@ -69,7 +71,7 @@ def obstacle(cluster: Cluster, *, despite_stopped: bool = False) -> Finding | No
 
 
 def blocking_finding(cluster: Cluster, assessment: Assessment) -> Finding | None:
-    """The first finding that blocks a switchover; None if there is none.
+    """Return the first finding that blocks a switchover; None if there is none.
 
     Only replication problems block it, not others such as missing checksums or an application that is down.
     """
@@ -109,15 +111,15 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         if whole:
             missing.update(cluster.runtime.missing_parts())
 
-    of_records: _Parts = {
+    of_records: _Examinations = {
         "the home": partial(lost_state_directory.findings, cluster.project),
         "the runtime": services,
         "the record of operations": partial(unfinished.findings, cluster.project),
         "the record of losses": partial(losses.findings, cluster.project, silent_hosts),
         "the engine": partial(cluster.engine.findings, status),
     }
-    of_disks: _Parts = {"the disks": partial(disks.findings, cluster, status)}
-    of_servers: _Parts = {
+    of_disks: _Examinations = {"the disks": partial(disks.findings, cluster, status)}
+    of_servers: _Examinations = {
         "the access of the roles": partial(access.findings, cluster, status),
         **of_disks,
         "the folder": partial(desired_configuration.findings, cluster.project),
@@ -127,7 +129,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         answers = pool.submit(_findings, of_servers if whole else of_disks)
         findings = (*assess(spec, status), *external_files.assess(spec, status), *_findings(of_records))
         hooks = features(of_follower=spec.follows) if whole else []
-        more = _of_features(cluster, status, hooks)
+        more = _feature_findings(cluster, status, hooks)
         findings += (*answers.result(), *more)
     findings = _after_new_passwords(cluster, status, findings, hooks)
     if whole:
@@ -141,8 +143,8 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
 
 
-def _of_features(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:
-    """In the order of the features, whichever answers first."""
+def _feature_findings(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:
+    """Return the findings of the features in the features' order, whichever answers first."""
 
     def examine(feature: Feature) -> list[Finding]:
         return list(_examined(f"the {feature.name} feature", partial(feature.findings, cluster, status)))
@@ -165,19 +167,19 @@ def _after_new_passwords(
     return findings
 
 
-def _findings(parts: _Parts) -> list[Finding]:
-    return [finding for part, examine in parts.items() for finding in _examined(part, examine)]
+def _findings(examinations: _Examinations) -> list[Finding]:
+    return [finding for subject, examine in examinations.items() for finding in _examined(subject, examine)]
 
 
-def _examined(part: str, examine: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:
-    """The findings of one part, as far as it gets; then why it got no further."""
+def _examined(subject: str, examine: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:
+    """Yield the findings of one examination; if it fails, also a finding that says why."""
     try:
         yield from examine()
     except Damaged:  # the record of operations has that finding
         return
     except Exception as error:  # noqa: BLE001 - not even a bug may hide the rest of an outage
-        _LOG.debug("%s could not be examined", part, exc_info=error)
-        yield not_examined(part, _reason(error))
+        _LOG.debug("%s could not be examined", subject, exc_info=error)
+        yield not_examined(subject, _reason(error))
 
 
 def _reason(error: Exception) -> str:

@@ -10,7 +10,7 @@ from haop.system.progress import Progress
 
 
 def plan(cluster: Cluster, to: str | None) -> Switch:
-    """The plan; changes nothing.
+    """Return the old and the new primary of a switchover. Changes nothing.
 
     Raises:
         NoPrimary: there is no primary, or the cluster is not healthy enough.
@@ -27,12 +27,15 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
 
 
 def warnings(cluster: Cluster, chosen: Switch) -> list[Finding]:
-    """What the features add to the plan."""
+    """Return the features' warnings about a planned switchover."""
     return [finding for feature in features() for finding in feature.switchover_warnings(cluster, chosen)]
 
 
 def warnings_of_restart(cluster: Cluster) -> list[Finding]:
-    """Those for the switchover of a rolling restart; none if it is impossible, which the restart reports."""
+    """Return the warnings about the switchover of a rolling restart.
+
+    There are none if the switchover is impossible, which the restart reports.
+    """
     try:
         chosen = cluster.engine.switchover(None).plan
     except HaopError:
@@ -41,7 +44,7 @@ def warnings_of_restart(cluster: Cluster) -> list[Finding]:
 
 
 def losses(cluster: Cluster, to: str | None = None) -> list[Finding]:
-    """What the next primary will lack, for a command that promotes `to`, or any standby; without the mere notes."""
+    """Return warnings about what the next primary will lack if `to`, or any standby, is promoted."""
     if to:
         primary = cluster.engine.observe().primary
         found = warnings(cluster, Switch(primary.name, to)) if primary and primary.name != to else []

@@ -16,7 +16,7 @@ from haop.model.hint import Hint
 from haop.model.service import Service, State
 from haop.model.settings import Restarts
 from haop.operations import declared, placement, post_restore, render, sizing, status
-from haop.operations.apply import apply, confirm
+from haop.operations.apply import apply, record_applied
 from haop.operations.sidecar_restart import restart_sidecars
 from haop.project import claims, guard_hold, intent
 from haop.project.audit import AuditOutcome, audited
@@ -56,7 +56,7 @@ def run(cluster: Cluster, progress: Progress, options: Options) -> status.Assess
     """
     cluster = follow_changes(cluster, progress)
     try:
-        with placement.kept_on_error(cluster.project):
+        with placement.restored_on_error(cluster.project):
             return _Up(placement.for_up(cluster, progress), progress, options).run()
     except NotPlaced as error:
         return _Up(placement.adopt(cluster, error.instead), progress, options).run()
@@ -93,7 +93,7 @@ class _Up:
                     outdated = self._apply_configuration(services)
                     outcome = self._begin_audit(audit)
                     outcome.detail = self._start_services(services)
-                confirm(self._cluster)
+                record_applied(self._cluster)
                 self._clean_up_interrupted_command()
                 self._prune(outcome)
                 self._start_features()
@@ -233,14 +233,14 @@ class _Up:
 
 
 def follow_changes(cluster: Cluster, progress: Progress) -> Cluster:
-    """The cluster, once `haop.toml` and `.env` follow what has changed around them, such as the project's path."""
+    """Adapt `haop.toml` and `.env` to changes around them, such as the project's path, and return the new cluster."""
     for feature in features():
         cluster = feature.follow_changes(cluster, progress)
     return cluster
 
 
 def require_unedited_stack(cluster: Cluster) -> None:
-    """Refuse at once what `apply` would refuse."""
+    """Refuse if applying the desired configuration would overwrite a file of `stack/` that was edited by hand."""
     if not cluster.project.is_applied:
         render.check(cluster.project, cluster.stack())
 
@@ -257,7 +257,7 @@ def starting_features(*, is_archive_late: bool) -> list[Feature]:
 
 
 def _starting_services(cluster: Cluster, starting: Sequence[Feature]) -> dict[str, Service]:
-    """All but the late sidecars of the other features."""
+    """Return the cluster's services, without the late sidecars of the features that do not start yet."""
     late = {name for feature in features() if feature not in starting for name in feature.late_sidecars}
     late |= {name for name, sidecar in cluster.project.spec.sidecars.items() if sidecar.name in late}
     return {name: service for name, service in cluster.services().items() if name not in late}
@@ -294,7 +294,7 @@ def _restart_without_consent(cluster: Cluster, outdated: Sequence[str], progress
 
 
 def _renews_routes(cluster: Cluster) -> bool:
-    """Whether the endpoint and the pooler must get the nodes' programs at once, although clients are refused meanwhile.
+    """Return whether endpoint and pooler must get the nodes' programs at once, though clients are refused meanwhile.
 
     A container keeps its older programs, which work with a newer server; those of a process may be uninstalled.
     """

@@ -38,12 +38,12 @@ _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
 def locale(postgres: int) -> str:
-    """The options of initdb for texts that sort the same on every machine."""
+    """Return the options of initdb with which text sorts the same on every machine."""
     return f"{_BUILTIN_PROVIDER} {_LOCALE}" if VERSIONS[postgres].builtin_locale else _LOCALE
 
 
 def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
-    """The files of `stack/` that every runtime needs, as file name to content.
+    """Render the files of `stack/` that every runtime needs, and return their texts by file name.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
@@ -67,7 +67,7 @@ def compose(
     endpoints: Mapping[str, Endpoint],
     environment: Mapping[str, str],
 ) -> dict[str, str]:
-    """The files of `stack/` that only a Compose stack has.
+    """Render the files of `stack/` that only a Compose stack has, and return their texts by file name.
 
     Args:
         project: the cluster as `haop.toml` declares it, and its placement on this machine.
@@ -103,12 +103,12 @@ def compose(
 
 
 def guest() -> dict[str, str]:
-    """The file of `stack/` that only the endpoint in an application's Compose project needs."""
+    """Render the client script of an adopted service, and return its text by its file name in `stack/`."""
     return _render_all([GUEST_CLIENT], {})
 
 
 def is_unedited(text: str) -> bool:
-    """Whether a file has the checksum with which haop rendered it, perhaps for another machine."""
+    """Return whether a file has the checksum with which haop rendered it, perhaps for another machine."""
     return text == _with_checksum(text.rpartition(_CHECKSUM)[0])
 
 
@@ -117,7 +117,7 @@ def _with_checksum(text: str) -> str:
 
 
 def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:
-    """The files of `stack/` for a cluster over several machines: a Compose file for each, and images' folders.
+    """Render a Compose file for each host, and return these and the images' build files by their names in `stack/`.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
@@ -140,7 +140,7 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
 
 
 def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, object]) -> dict[str, str]:
-    """The files with which a node of Patroni runs init scripts, by name.
+    """Render the files with which a Patroni node creates a new cluster, and return their texts by file name.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
@@ -156,7 +156,7 @@ def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, obj
 
 
 def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]:
-    """The files that `haop init` writes next to `stack/`, as file name to content. Each call makes new passwords.
+    """Render `haop.toml`, `.env` and the other files of a new project, by file name. Each call makes new passwords.
 
     With a `machine`, memory and WAL are sized for it.
     """
@@ -203,32 +203,32 @@ def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]
 
 
 def script(name: str, spec: ClusterSpec) -> str:
-    """A script that haop runs itself, and that is not in `stack/`."""
+    """Render a script that haop runs itself, and that is not in `stack/`."""
     return _render(name, {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})
 
 
 def unit(values: template_values.GuardUnit) -> str:
-    """A systemd unit that runs the guard."""
+    """Render the systemd unit that runs the guard."""
     return _render("guard.service", values)
 
 
 def tunnel(values: template_values.Tunnel) -> str:
-    """HAProxy's configuration for the tunnel of a host."""
+    """Render HAProxy's configuration for the TLS tunnel of a host."""
     return _render("tunnel.cfg", values)
 
 
 def override(values: Mapping[str, object]) -> str:
-    """The lines for an application's Compose project that make the endpoint its database service."""
+    """Render the Compose override that makes haop's endpoint the database service of an application."""
     return _render("endpoint/override.yaml", values)
 
 
 def manifest(values: template_values.CnpgManifest) -> str:
-    """A CloudNativePG `Cluster` manifest."""
+    """Render a CloudNativePG `Cluster` manifest."""
     return _render("cnpg.yaml", values)
 
 
 def page(name: str, values: Mapping[str, object]) -> str:
-    """An HTML page; every value is escaped."""
+    """Render an HTML page, with every value escaped."""
     return _environment(escaping=True).get_template(f"{name}.j2").render(values)
 
 
@@ -323,18 +323,21 @@ def _render_all(names: Iterable[str], values: Mapping[str, object]) -> dict[str,
 
 
 def _yaml(value: object) -> str:
-    """A scalar or a list in YAML: JSON, with each dollar doubled, because Compose interpolates variables."""
+    """Return a scalar or a list as YAML: JSON with each dollar doubled, because Compose interpolates variables."""
     return json.dumps(value).replace("$", "$$")
 
 
 def _toml(text: str) -> str:
-    """A basic string of TOML; it has the same escapes as JSON."""
+    """Return a basic string of TOML; it has the same escapes as JSON."""
     return json.dumps(text, ensure_ascii=False)
 
 
 @cache  # it takes longer to compile a template than to render it
 def _environment(*, escaping: bool = False) -> "Environment":
-    """Finds a template by its path, or by its name alone in any feature's folder: `node.sh.j2` renders `node.sh`."""
+    """Return the Jinja environment of haop's templates.
+
+    It finds a template by its path, or by its name alone in any feature's folder: `node.sh.j2` renders `node.sh`.
+    """
     from jinja2 import Environment, FileSystemLoader, StrictUndefined  # noqa: PLC0415 - `haop status` may load this module
 
     from haop.project.template_cache import TemplateCache  # noqa: PLC0415 - the same

@@ -143,7 +143,7 @@ def test_follower_ignores_the_files_of_its_source(started, knows_folder):
     overwrite(project.root, theirs)
     wanted = desired_configuration.read(load(project.root))
     assert (wanted.project.spec.name, wanted.project.spec.follows, wanted.changes) == ("second", True, {})
-    assert [each.code for each in wanted.kept] == ["folder-overruled"]
+    assert [each.code for each in wanted.overruled] == ["folder-overruled"]
 
 
 def test_older_folder_undoes_no_relation_and_no_upgrade(started):
@@ -153,7 +153,7 @@ def test_older_folder_undoes_no_relation_and_no_upgrade(started):
     overwrite(project.root, files("shop", "older"))
     change(project.root, "cluster", "postgres", 17)
     wanted = desired_configuration.read(load(project.root))
-    assert (wanted.project.spec, wanted.changes, len(wanted.kept)) == (project.spec, {}, 3)
+    assert (wanted.project.spec, wanted.changes, len(wanted.overruled)) == (project.spec, {}, 3)
     assert desired_configuration.read(load(project.root), has_data=False).project.spec.postgres == 17
 
 

@@ -47,7 +47,7 @@ def test_node_that_returns_during_a_pull_does_not_refuse_up(project, monkeypatch
     project.tls.mkdir(parents=True, exist_ok=True)
     monkeypatch.setattr(audit, "remote_events", lambda _: [])
     monkeypatch.setattr(images, "_without_image", lambda *_: {"db2": None})
-    monkeypatch.setattr(images, "_get", pull)
+    monkeypatch.setattr(images, "_pull_or_build", pull)
     shop.engine.cluster_lock.return_value = nullcontext()
     with command_lock.held(project, shop.engine, "up"):
         images.before_plan(shop, None)

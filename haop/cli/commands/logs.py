@@ -105,7 +105,7 @@ def _period(since: str | None, until: str | None) -> "tuple[datetime | None, dat
 
 
 def _count(tail: str) -> int | None:
-    """None is all entries; docker compose also writes that as -1."""
+    """Parse the value of --tail. Return None for all entries, which docker compose also writes as -1."""
     if tail in {"all", "-1"}:
         return None
     if not re.fullmatch("[0-9]{1,18}", tail):

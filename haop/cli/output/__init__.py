@@ -72,12 +72,12 @@ def show_live(frames: "Iterable[RenderableType]") -> None:
 
 
 def styled(line: "RenderableType", style: str = "", *, err: bool = False) -> Part:
-    """A line in a style. With `err` it is a remark on standard error, which --quiet omits."""
+    """Return a line in a style. With `err` it is a remark on standard error, which --quiet omits."""
     from haop.cli.output.console import ERR, OUT
 
     return partial((ERR if err else OUT).print, line, style=style or None, soft_wrap=True)
 
 
 def verbatim(text: str, end: str = "\n") -> Part:
-    """Text for a program to read: it is neither wrapped nor escaped."""
+    """Return text for a program to read: it is neither wrapped nor escaped."""
     return partial(typer.echo, text + end, nl=False)

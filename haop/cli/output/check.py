@@ -21,7 +21,7 @@ _STYLES = {Outcome.OK: "green", Outcome.DIFFERENT: "bold red", Outcome.NOT_COMPA
 
 
 def check(spec: ClusterSpec, checked: CheckReport) -> RenderableType:
-    """A row for each check of each node, then the summary and the hints."""
+    """Return a row for each check of each node, then the summary and the hints."""
     table = FittedTable(
         [
             Column("Check"),
@@ -42,7 +42,7 @@ def check(spec: ClusterSpec, checked: CheckReport) -> RenderableType:
 
 
 def check_document(spec: ClusterSpec, checked: CheckReport) -> dict[str, Any]:
-    """`haop check --json`: raw numbers; absent where unknown."""
+    """Return the document of `haop check --json`, with raw numbers; unknown ones are absent."""
     return {
         "schema": "haop.check/1",
         "cluster": spec.name,
@@ -56,7 +56,7 @@ def check_document(spec: ClusterSpec, checked: CheckReport) -> dict[str, Any]:
 
 
 def no_primary_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]:
-    """`haop check --json` without a primary: the findings, and no checks."""
+    """Return the document of `haop check --json` without a primary: the findings, and no checks."""
     return {
         "schema": "haop.check/1",
         "cluster": spec.name,
@@ -105,6 +105,9 @@ def result(spec: ClusterSpec, checked: CheckReport) -> Result:
 
 
 def failure(spec: ClusterSpec, error: HaopError, observe: Callable[[], Assessment]) -> Result:
-    """With --json, the error comes with the findings; as text, it is printed like every other."""
+    """Return the result of a check that has ended with an error.
+
+    With --json, the error comes with the findings; as text, it is printed like every other.
+    """
     keys = error_keys(error.message, error.hint, error.exit_code)
     return Result(document=lambda: no_primary_document(spec, observe()) | keys)

@@ -15,7 +15,7 @@ from haop.project import Project
 
 
 def before_up(cluster: Cluster) -> Result:
-    """Remarks on the runtime, and on the programs that `haop up` will replace."""
+    """Return remarks on the runtime, and on the programs that `haop up` will replace."""
     remarks = [styled(remark, "dim", err=True)] if (remark := cluster.runtime.remark) else []
     return Result([*remarks, *(styled(each, "yellow", err=True) for each in render.changed_programs(cluster.project))])
 
@@ -28,7 +28,7 @@ def before_first_up(project: Project) -> Result:
 def started(
     cluster: Cluster, assessment: Assessment, *before: Part, tolerated: Iterable[str] = (), accepted: Iterable[str] = ()
 ) -> Result:
-    """The status of a cluster that was started and, unless it has problems, how an application connects."""
+    """Return the status of a cluster that was started and, unless it has problems, how an application connects."""
     found = status.result(cluster.project.spec, assessment, tolerated=tolerated, accepted=accepted)
     return found._replace(text=chain(before, found.text, () if found.exit_code else connection_lines(cluster)))
 

@@ -35,7 +35,10 @@ class SafeConsole(Console):
     """
 
     def print(self, *objects: Any, **how: Any) -> None:
-        """A terminal ignores `soft_wrap`, except with `end=""`: that prints a document, such as a unit file."""
+        """Print the objects, wrapped to the width of a terminal.
+
+        A terminal ignores `soft_wrap`, except with `end=""`: that prints a document, such as a unit file.
+        """
         if screen_width(self.file) and not (how.get("soft_wrap") and how.get("end") == ""):
             how |= {"soft_wrap": False, "overflow": "ignore", "crop": False}
         super().print(*objects, **how)
@@ -43,13 +46,16 @@ class SafeConsole(Console):
     def render_lines(
         self, renderable: RenderableType, options: ConsoleOptions | None = None, **how: Any
     ) -> list[list[Segment]]:
-        """For cells and live displays. rich crops these, so what is too wide must continue on the next row."""
+        """Render the lines of a cell or a live display, and fold those that are too wide: rich would crop them."""
         if screen_width(self.file):
             options = (options or self.options).update(overflow="fold")
         return super().render_lines(renderable, options, **how)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        """Every text passes through here, also that of a group or a cell."""
+        """Render with wrapped lines and escaped control characters.
+
+        Every text passes through here, also that of a group or a cell.
+        """
         options = options or self.options
         if isinstance(renderable, str | Text) and not options.no_wrap and screen_width(self.file):
             whole = self.render_str(renderable) if isinstance(renderable, str) else renderable
@@ -159,7 +165,10 @@ class Steps:
         spinner = Spinner("dots", text=title)
 
         def tick() -> Spinner:
-            """The text wraps instead of being cut: a cut number would be a wrong number."""
+            """Return the spinner with the step's current time and detail.
+
+            The text wraps instead of being cut: a cut number would be a wrong number.
+            """
             seconds = self._monotonic() - started
             detail = f"  {details[0]}" if details else ""
             spinner.update(text=Text.assemble(title, (f"  {seconds:.1f} s{detail}", "dim") if seconds > 1 else ""))

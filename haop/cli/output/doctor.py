@@ -19,7 +19,7 @@ from haop.model.text import one_line
 
 
 def exit_code(examination: Examination) -> int:
-    """4 with no primary or two primaries, 3 with errors, 5 if a check failed to run, else 0."""
+    """Return 4 with no primary or two primaries, 3 with errors, 5 if a check failed to run, else 0."""
     if examination.health in {Health.NO_PRIMARY, Health.TWO_PRIMARIES}:
         return 4
     if examination.count(Severity.ERROR):
@@ -28,7 +28,7 @@ def exit_code(examination: Examination) -> int:
 
 
 def report(examination: Examination) -> RenderableType:
-    """What the cluster survives; the findings, worst first; the counts; why some checks could not run."""
+    """Return what the cluster survives; the findings, worst first; the counts; why some checks could not run."""
     why = {diagnosis.code: diagnosis.why for diagnosis in examination.diagnoses}
     width = max((len(finding.code) for finding in examination.findings), default=0)
     rows = [(each.severity, _finding(each, why.pop(each.code, None), width)) for each in examination.findings]
@@ -42,21 +42,21 @@ def report(examination: Examination) -> RenderableType:
 
 
 def firewall(examination: Examination) -> Iterator[str]:
-    """The firewall rules of the hosts, as plain lines for a shell."""
+    """Yield the firewall rules of the hosts, as plain lines for a shell."""
     for rules in examination.facts.firewall:
         yield f"\n# Firewall of {', '.join(rules.hosts)}: run this as root. Other firewalls must admit the same."
         yield rules.script
 
 
 def fix_line(done: FixResult) -> Text:
-    """One line with a fix and its outcome."""
+    """Return one line with a fix and its outcome."""
     style = {"done": "green", "declined": "yellow"}.get(done.outcome, "red")
     outcome = "skipped: needs --yes" if done.outcome == "declined" else done.outcome
     return Text.assemble("fix  ", done.fix.title, ": ", (outcome, style))
 
 
 def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, Any]:
-    """`haop doctor --json`: the findings of haop status, then every check with its outcome."""
+    """Return the document of `haop doctor --json`: the findings of haop status, then every check with its outcome."""
     assessment = examination.facts.assessment
     return {
         "schema": "haop.doctor/1",
@@ -109,7 +109,7 @@ def _check(diagnosis: Diagnosis) -> dict[str, Any]:
 
 
 def _beside_severities(rows: Sequence[tuple[Severity, Text]]) -> Iterator[Text]:
-    """As lines, because the cell of a table would cut a command that is wider than it."""
+    """Yield each text beside its severity, as lines: the cell of a table would cut a command that is too wide."""
     width = max((len(severity) for severity, _ in rows), default=0) + 1
     for severity, details in rows:
         first, *more = details.split()
@@ -118,7 +118,7 @@ def _beside_severities(rows: Sequence[tuple[Severity, Text]]) -> Iterator[Text]:
 
 
 def _finding(finding: Finding, why: str | None, width: int) -> Text:
-    """A finding; `why` is given for the first of each code only."""
+    """Return a finding; `why` is given for the first of each code only."""
     text = Text.assemble((f"{finding.code:{width}}  ", "bold"), one_line(finding.message))
     if why:
         text.append(f"\nwhy  {why}", "dim")

@@ -22,7 +22,7 @@ _STYLES = {Result.PASSED: "bold green", Result.MISSED: "bold red", Result.INCONC
 
 
 def render(results: Report | Series | Suite) -> RenderableType:
-    """One run, the runs of one drill, or several drills."""
+    """Render one run, the runs of one drill, or several drills."""
     match results:
         case Report():
             return report(results)
@@ -33,7 +33,7 @@ def render(results: Report | Series | Suite) -> RenderableType:
 
 
 def report(drill: Report) -> RenderableType:
-    """Timeline, sparkline, figures, verdict."""
+    """Render one run of a drill: its timeline, sparkline, figures and verdict."""
     return Group(
         *_caveat([drill]),
         _timeline(drill),
@@ -46,7 +46,7 @@ def report(drill: Report) -> RenderableType:
 
 
 def series(runs: Series) -> RenderableType:
-    """A row for each drill, then p50, p95 and max of each figure, and the worst verdict."""
+    """Return a row for each drill, then p50, p95 and max of each figure, and the worst verdict."""
     table = FittedTable(
         [
             Column("Drill", numeric=True),
@@ -81,7 +81,7 @@ def series(runs: Series) -> RenderableType:
 
 
 def _reasons(reports: Sequence[Report]) -> list[Text]:
-    """Why runs did not pass."""
+    """Return why runs did not pass."""
     return [
         Text.assemble((f"{report.fault}: ", "bold"), shortened("; ".join(report.verdict.reasons)))
         for report in reports
@@ -90,7 +90,7 @@ def _reasons(reports: Sequence[Report]) -> list[Text]:
 
 
 def suite(runs: Suite) -> RenderableType:
-    """A row for each drill, the reasons of those that did not pass, and the worst verdict."""
+    """Return a row for each drill, the reasons of those that did not pass, and the worst verdict."""
     drop = {"Passed": 3, "Longest gap": 4, "Read outage": 2, "Redundancy": 1}
     columns = [Column(name, numeric=index > 1, drop_order=drop.get(name, 0)) for index, name in enumerate(HEADINGS)]
     table = FittedTable(columns)
@@ -114,7 +114,7 @@ def suite(runs: Suite) -> RenderableType:
 
 
 def history(reports: Sequence[Report]) -> FittedTable:
-    """Past drills. The id is never truncated, because operators copy it into haop drill show."""
+    """Render the past drills. The id is never truncated, because operators copy it into haop drill show."""
     pages = any(report.application for report in reports)
     failed = [Column("Page outage", numeric=True, drop_order=2)] if pages else []
     table = FittedTable(
@@ -143,7 +143,7 @@ def history(reports: Sequence[Report]) -> FittedTable:
 
 
 def alert_history(runs: Sequence[AlertRun]) -> FittedTable:
-    """Past drills of alerts."""
+    """Render the past drills of alerts."""
     table = FittedTable([Column("Alert"), Column("When"), Column("Verdict"), Column("Reason", wraps=True)])
     for run in runs:
         when = f"{run.at.astimezone():%Y-%m-%d %H:%M:%S}"
@@ -152,7 +152,7 @@ def alert_history(runs: Sequence[AlertRun]) -> FittedTable:
 
 
 def rows(found: Sequence[AnomalousRow]) -> RenderableType:
-    """A table of anomalous rows; empty columns are omitted."""
+    """Return a table of anomalous rows; empty columns are omitted."""
     columns = {
         "Client": [row.client or "" for row in found],
         "Ended": ["" if row.seconds is None else f"{row.seconds:+.3f} s" for row in found],
@@ -171,7 +171,7 @@ def rows(found: Sequence[AnomalousRow]) -> RenderableType:
 
 
 def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
-    """The drills, and why one is not available."""
+    """Return the drills, and why one is not available."""
     table = FittedTable(
         [
             Column("Drill"),
@@ -188,7 +188,7 @@ def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
 
 
 def _styled(result: Result, reports: Sequence[Report], *, upper: bool = False) -> Text:
-    """A verdict of these runs; it is not green if nothing would have failed over."""
+    """Return a verdict of these runs; it is not green if nothing would have failed over."""
     style = _CAVEAT if result is Result.PASSED and summary.caveat(reports) else _STYLES[result]
     return Text(result.upper() if upper else result, style)
 
@@ -198,7 +198,7 @@ def _caveat(reports: Sequence[Report]) -> list[Text]:
 
 
 def _no_failover(reports: Sequence[Report]) -> Text:
-    """For the line of the verdict: on a small screen the caveat has scrolled away."""
+    """Return "no automatic failover" for the verdict, if true: on a small screen the caveat has scrolled away."""
     return Text(" · no automatic failover" if summary.caveat(reports) else "", _CAVEAT)
 
 
@@ -236,7 +236,7 @@ def _figures(drill: Report) -> Table:
 
 
 def _pages_failed(pages: Application | None) -> str:
-    """How long write pages failed; read pages if the drill requested no write page."""
+    """Return how long write pages failed; read pages if the drill requested no write page."""
     if pages is None:
         return ""
     return seconds(pages.write_recovery_seconds if pages.writes else pages.read_recovery_seconds)

@@ -54,7 +54,10 @@ def history(past: History, alerts: Sequence[AlertRun], worse: Sequence[str]) -> 
 
 
 def stored(path: Path, report: Report) -> Result:
-    """The JSON is the file as it is, in the format of the version that wrote it."""
+    """Return the result that shows a stored drill.
+
+    The JSON is the file as it is, in the format of the version that wrote it.
+    """
 
     def text() -> Iterator[Part]:
         yield tables.report(report)

@@ -11,7 +11,7 @@ from haop.connect.formats import Target, remarks
 def result(
     cluster: Cluster, target: Target, text: str, *, form: str, origin: str, read: bool, database: str, script: bool
 ) -> Result:
-    """The connection string, and on standard error what else a client needs."""
+    """Return the connection string, and on standard error what else a client needs."""
     document = {
         "schema": "haop.dsn/1",
         "format": form,

@@ -12,13 +12,13 @@ from haop.model.wrapping import wrap
 
 
 def sections(found: Sequence[Explanation]) -> Result:
-    """The whole text of each."""
+    """Return the whole text of each explanation."""
     titled = ((f"{each.code}: {each.chapter[0].lower()}{each.chapter[1:]}", each.text(_width())) for each in found)
     return _result(found, titled)
 
 
 def index(found: Sequence[Explanation]) -> Result:
-    """Only the codes, by chapter."""
+    """Return the codes of the explanations, by chapter."""
     chapters = groupby(sorted(found, key=lambda each: each.chapter), lambda each: each.chapter)
     lines = ((title, " ".join(sorted(each.code for each in entries))) for title, entries in chapters)
     return _result(found, ((title, wrap(codes, _width(), hang=0)) for title, codes in lines))

@@ -68,12 +68,12 @@ class FittedTable:
         return max(cell_len(line) for cell in cells for line in cell.splitlines() or [""])
 
     def _widest_word(self, index: int) -> int:
-        """A command counts as one word."""
+        """Return the width of a column's widest word; a command counts as one word."""
         lines = [line for row in self.rows for line in str(row[index]).splitlines()]
         return max((cell_len(line[start:end]) for line in lines for start, end in unbreakable(line)), default=0)
 
     def _stacked(self, shown: Sequence[int]) -> Iterator[Text]:
-        """For a table that cannot fit: the short cells of a row on one line, and its sentences below them."""
+        """Render a table that cannot fit: the short cells of a row on one line, and its sentences below them."""
         short = {index: self._longest(index, wrap_headings=False) for index in shown if not self.columns[index].wraps}
 
         def line(cells: Sequence[str | Text]) -> Text:

@@ -40,7 +40,7 @@ def failover(plan: Promotion, *, done: bool) -> Result:
 
 
 def standby(schema: str, node: str, plan: str, decision: str | None, *, done: bool) -> Result:
-    """The result of a rejoin or a rebuild."""
+    """Return the result of a rejoin or a rebuild."""
     document = {"schema": schema, "done": done, "node": node, "plan": plan, "decision": decision}
     return Result([f"{node}: {decision}" if done else f"plan: {plan}"], document)
 
@@ -57,7 +57,7 @@ def failover_summary(plan: Promotion) -> str:
 
 
 def event_printer() -> EventCallback:
-    """Prints each event on standard error, with the seconds since the start of the command."""
+    """Return a callback that prints each event on standard error, with the seconds since the command's start."""
     started = time.monotonic()
 
     def print_event(event: str, node: str) -> None:
@@ -67,7 +67,7 @@ def event_printer() -> EventCallback:
 
 
 def _next_steps(plan: Promotion) -> list[str]:
-    """The result of the salvage, and the command that makes each fenced node a standby."""
+    """Return the result of the salvage, and the command that makes each fenced node a standby."""
     damaged = {each.node for each in plan.salvaged if each.damaged}
     commands = {node: "rebuild" if node in damaged else "rejoin" for node in plan.fence}
     lost = [] if plan.confirmed else [f"lost: {plan.loss}; see haop status"]

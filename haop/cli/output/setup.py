@@ -36,7 +36,7 @@ def initialised(done: InitResult, directory: Path) -> Result:
 
 
 def git_clean_warning(project: Project) -> Iterator[Part]:
-    """`git clean -x` deletes passwords and data; printed by `init` and by the first `up`."""
+    """Yield the warning that `git clean -x` deletes passwords and data, for `init` and the first `up`."""
     if project.repository:
         content = "passwords, certificates" + ("" if project.spec.deployment.in_containers else " and all databases")
         danger = f"{project.repository} is a git work tree: git clean -x would delete .env and .haop/ ({content})"

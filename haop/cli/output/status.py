@@ -41,7 +41,7 @@ _CONTACT_SECONDS = 6  # the machines exchange reports every 2 s
 
 
 def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
-    """The cluster line, the table of nodes, the sidecars, the findings with the worst first."""
+    """Return the cluster line, the table of nodes, the sidecars, the findings with the worst first."""
     sidecars = _sidecars(spec, assessment)
     findings = sorted(_shown(spec, assessment), key=lambda finding: list(Severity).index(finding.severity))
     head = _cluster_line(spec, assessment), _nodes(spec, assessment)
@@ -49,7 +49,7 @@ def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
 
 
 def finding_text(finding: Finding) -> Text:
-    """A finding and its hint, in two lines."""
+    """Return a finding and its hint, in two lines."""
     text = Text.assemble((f"{finding.severity}: ", STYLES[finding.severity]), one_line(finding.message))
     if finding.hint:
         text.append(f"\n  hint: {one_line(finding.hint)}", "dim")
@@ -57,7 +57,7 @@ def finding_text(finding: Finding) -> Text:
 
 
 def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]:
-    """`haop status --json`: raw numbers; absent where unknown."""
+    """Return the document of `haop status --json`, with raw numbers; unknown ones are absent."""
     observed = assessment.status
     return {
         "schema": "haop.status/1",
@@ -86,7 +86,10 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
 
 
 def _shown(spec: ClusterSpec, assessment: Assessment) -> Iterable[Finding]:
-    """While the owner's stack is down, one line says why the services in the table are stopped."""
+    """Return the findings to print.
+
+    While the owner's stack is down, one line says why the services in the table are stopped.
+    """
     findings = assessment.findings
     if not any(each.code == "stopped-with-stack" for each in findings):
         return findings
@@ -161,12 +164,12 @@ def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
 
 
 def findings_document(findings: Iterable[Finding]) -> list[dict[str, Any]]:
-    """The findings as JSON, the same in status, check, doctor and guard status."""
+    """Return the findings as JSON, the same in status, check, doctor and guard status."""
     return [asdict(finding) for finding in findings]
 
 
 def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
-    """A line for each sidecar, then the images in use."""
+    """Yield a line for each sidecar, then the images in use."""
     for name, service in assessment.sidecars.items():
         if spec.follows and name in spec.application.sidecars:  # a promotion starts it
             continue
@@ -182,7 +185,10 @@ def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
 
 
 def _port(spec: ClusterSpec, name: str) -> int:
-    """`haop up` may have added the guard's services since `spec` was read; they have no port."""
+    """Return a sidecar's port, or 0.
+
+    `haop up` may have added the guard's services since `spec` was read; they have no port.
+    """
     return spec.sidecars[name].port if name in spec.sidecars else 0
 
 
@@ -294,7 +300,7 @@ def result(
     tolerated: Iterable[str] = (),
     accepted: Iterable[str] = (),
 ) -> Result:
-    """The status, with the exit code of its health. Findings whose codes are `tolerated` do not make it 3.
+    """Return the status, with the exit code of its health. Findings whose codes are `tolerated` do not make it 3.
 
     Those that the operator has `accepted` do. The text shows neither kind as an error.
     """
@@ -310,7 +316,10 @@ def result(
 
 
 def without_errors(assessment: Assessment, expected: Iterable[str]) -> Assessment:
-    """For the text of a command whose success leaves these findings: "error:" would read as its failure."""
+    """Return the assessment with the `expected` errors as warnings.
+
+    A command's success leaves these findings, and "error:" would read as its failure.
+    """
     findings = tuple(
         replace(each, severity=Severity.WARNING) if each.severity is Severity.ERROR and each.code in expected else each
         for each in assessment.findings

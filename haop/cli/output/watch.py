@@ -62,7 +62,7 @@ class Screen:
         return key not in {"q", "\x1b"}
 
     def draw(self, snapshot: Snapshot) -> RenderableType:
-        """The whole screen."""
+        """Return the whole screen."""
         self._add_samples(snapshot)
         shown, hold_reason = self._ordered(snapshot), guard_hold.reason(self._cluster.project)
         parts = [
@@ -81,7 +81,7 @@ class Screen:
         return Group(*parts, Text(f"\nlog: {keys} · s {order} · q quits", "dim"))
 
     def _ordered(self, snapshot: Snapshot) -> Assessment:
-        """The nodes in the order of `haop.toml`; if sorted, unreachable nodes first, then by descending lag."""
+        """Return the nodes in the order of `haop.toml`; if sorted, unreachable nodes first, then by descending lag."""
         if not self._sorted:
             return snapshot.assessment
 
@@ -110,7 +110,7 @@ class Screen:
                 yield Text.assemble(f"lag {name:4}", (sparkline(shown), "yellow"), f"  at most {size(max(shown))}")
 
     def _footer(self, snapshot: Snapshot, hold_reason: str | None) -> Text:
-        """The guard, the backups and the last drill, in one line."""
+        """Return the guard, the backups and the last drill, in one line."""
         now, guard = SYSTEM_CLOCK.now(), process.running_guard(self._cluster.project)
         state = "paused" if snapshot.paused else "not running" if not guard else "waits" if hold_reason else "watches"
         parts = [f"guard {state}"] if self._cluster.deployment.has_guard else []
@@ -146,7 +146,7 @@ def watch(cluster: "Cluster") -> None:
 
 
 def _log_rows(lines: Sequence[LogLine]) -> list[Text]:
-    """The entries as rows of the screen, so that the caller can count them."""
+    """Return the entries as rows of the screen, so that the caller can count them."""
     text = "\n".join(f"{line.at.astimezone():%H:%M:%S} {line.level:7} {one_line(line.message)}" for line in lines)
     return [*Text(wrap(text, OUT.width)).wrap(OUT, OUT.width, overflow="fold")]
 
