@@ -42,7 +42,9 @@ class Cluster:
 
     @classmethod
     def of(cls, project: Project, *, exposed: bool = False, secrets: Secrets | None = None) -> "Cluster":
-        """The cluster of a project. With `exposed`, other users may be able to read `.env`; `secrets` replace it.
+        """Return the cluster of a project.
+
+        With `exposed`, other users may be able to read `.env`; `secrets` replace it.
 
         Raises:
             BadConfiguration: `.env` is missing or invalid.
@@ -74,11 +76,14 @@ class Cluster:
         )
 
     def edited(self, *edits: Edit) -> "Cluster":
-        """With haop's own changes of its files, for `apply`. Raises `BadConfiguration` if the result is not valid."""
+        """Return the cluster with haop's own edits of its configuration files, which are yet to be applied.
+
+        Raises `BadConfiguration` if the result is not valid.
+        """
         return Cluster.of(loading.edited(self.project, *edits))
 
     def in_its_role(self) -> "Cluster":
-        """With the same configuration, after it has begun or ceased to be a follower."""
+        """Return the cluster with its configuration evaluated again, after it has begun or ceased to be a follower."""
         return Cluster.of(loading.evaluated(self.project))
 
     @property
@@ -86,15 +91,18 @@ class Cluster:
         return self.project.spec.deployment
 
     def services(self) -> Mapping[str, Service]:
-        """The nodes, then the sidecars."""
+        """Return the definitions of all services by name: the nodes, then the sidecars."""
         return {**self.engine.services(), **{name: self.sidecar(name) for name in self.project.spec.sidecars}}
 
     def sidecar(self, name: str) -> Service:
-        """The service of one sidecar. Much quicker than `services`, which checks the certificate of each node."""
+        """Return the service of one sidecar.
+
+        Much quicker than `services`, which checks the certificate of each node.
+        """
         spec = self.project.spec
         ca_file = self.project.tls / "ca.crt"
         service_network = spec.deployment.has_service_network
-        surroundings = SidecarContext(
+        context = SidecarContext(
             cluster=spec.name,
             postgres=spec.postgres,
             nodes=tuple(node.name for node in spec.nodes),
@@ -118,18 +126,21 @@ class Cluster:
             tls=self.project.tls,
             certify=partial(_certificate, self.project.tls),
         )
-        return replace(spec.all_sidecars[name].service(surroundings), name=name)
+        return replace(spec.all_sidecars[name].service(context), name=name)
 
     def connected(self, node: str) -> AbstractContextManager[BoundedConnection]:
-        """A superuser session on a node. The caller must not change session settings: see `Sessions`."""
+        """Open a superuser session on a node, as a context.
+
+        The caller must not change session settings: see `Sessions`.
+        """
         return self.accounts.sessions.connected(self.runtime.endpoint(node), self.accounts.admin)
 
     def settings(self) -> str:
-        """The rendered `postgresql.conf`."""
+        """Return the rendered `postgresql.conf`."""
         return self._common()["postgresql.conf"]
 
     def stack(self) -> dict[str, str]:
-        """The rendered files of `stack/`, for the current `haop.toml`."""
+        """Return the rendered files of `stack/`, for the current `haop.toml`."""
         runtime_files = self.runtime.render(self.services)
         common = dict(self._common())
         if not self.deployment.has_guard:
@@ -146,11 +157,11 @@ class Cluster:
         return rendering.stack(self.project.spec, self.peer_addresses(), self.runtime.networks)
 
     def peer_addresses(self) -> Mapping[str, Endpoint]:
-        """The address at which other nodes reach each node, and the source cluster of a move."""
+        """Return the address at which other nodes reach each node, and the source cluster of a move."""
         return self.engine.peer_endpoints()
 
     def may_be_primary(self, name: str) -> bool:
-        """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
+        """Return whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
         if not self.deployment.has_guard:  # Patroni's election decides the next primary
             return (primary := self.engine.observe().primary) is not None and primary.name == name
         return self.engine.role_on_disk(name) is Role.PRIMARY and not self.runtime.state(name).fenced
@@ -173,7 +184,7 @@ class Cluster:
 
 
 def _runtime(project: Project, secrets: Secrets) -> Runtime:
-    """The runtime that `haop.toml` names. Imports only its libraries, to start faster."""
+    """Return the runtime that `haop.toml` names. Imports only its libraries, to start faster."""
     if project.spec.deployment is COMPOSE:
         from haop.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
 

@@ -16,14 +16,17 @@ CODES = OUTAGE_CODES | {"role-hindered"}
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Findings from test connections to the primary, also as the application's role. None justifies a failover."""
+    """Yield findings from test connections to the primary, as the application's role and as haop's roles.
+
+    None justifies a failover.
+    """
     if primary := status.primary:
         yield from _application_findings(cluster, primary.name)
         yield from _role_findings(cluster, primary.name)
 
 
 def refusal_hint(cluster: Cluster) -> str:
-    """What to do if the primary refuses the application's role."""
+    """Return what to do if the primary refuses the application's role."""
     spec = cluster.project.spec
     if retired_passwords.read(cluster.project).get(spec.owner) == cluster.accounts.application.password:
         files = "your application's files and haop's .env" if spec.application.service else ".env"

@@ -15,7 +15,7 @@ _COUNT_STOP = '[ ! -e "$0" ] || sh "$0" stop'  # a node of an earlier release la
 
 
 def run(cluster: Cluster, node: str, *arguments: str) -> str:
-    """Run a command of the script in a temporary container; returns its output."""
+    """Run a command of `adopted.sh` on a node's volume in a temporary container, and return its output."""
     service = cluster.services()[node]
     service = replace(
         service, script="adopted.sh", environment={**service.environment, "HAOP_ADMIN": cluster.secrets.admin_user}
@@ -28,7 +28,7 @@ def run(cluster: Cluster, node: str, *arguments: str) -> str:
 
 
 def missing(cluster: Cluster, status: ClusterStatus) -> str | None:
-    """The node whose volume is not here, as in a folder that was copied to another machine; else None."""
+    """Return the node whose adopted volume does not exist, as in a copied folder on another machine; else None."""
     spec = cluster.project.spec
     if spec.hosts or any(node.service.state is not State.ABSENT for node in status.nodes):
         return None
@@ -41,7 +41,7 @@ def missing(cluster: Cluster, status: ClusterStatus) -> str | None:
 
 
 def create_missing(cluster: Cluster, *others: str) -> None:
-    """For another machine: create the adopted volume empty, and these other volumes or folders."""
+    """Create the adopted volume and the `others` (volumes or folders) empty, if this machine lacks them."""
     from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     spec = cluster.project.spec
@@ -66,7 +66,10 @@ def replace_lost(cluster: Cluster, progress: Progress) -> None:
 
 
 def count_stop(cluster: Cluster) -> None:
-    """Call before the whole cluster stops."""
+    """Count a stop in the adopted volume, so that haop can recognise an earlier copy of the volume.
+
+    Call this before the whole cluster stops.
+    """
     for node in cluster.project.spec.application.volumes:
         with tolerated(f"haop may not recognise an earlier copy of the volume of {node}"):
             containers = cluster.runtime.containers(node)
@@ -75,7 +78,10 @@ def count_stop(cluster: Cluster) -> None:
 
 
 def write_note(cluster: Cluster) -> None:
-    """A node writes the note when it starts, but settings and releases change without a start."""
+    """Rewrite haop's note in the adopted volume of a running node.
+
+    A node writes the note when it starts, but settings and releases change without a start.
+    """
     for node in cluster.project.spec.application.volumes:
         with tolerated(f"the note in the volume of {node} may be outdated"):
             if cluster.runtime.state(node).state is State.RUNNING:
@@ -83,7 +89,10 @@ def write_note(cluster: Cluster) -> None:
 
 
 def relabel(cluster: Cluster) -> None:
-    """A start without haop's lines, or a copy that was put back, may have changed the files' label for SELinux."""
+    """Give the adopted volume's files the shared SELinux label again.
+
+    A start without the override, or files that were put back, may have changed it.
+    """
     spec = cluster.project.spec
     for node, volume in spec.application.volumes.items():
         from haop.docker import selinux  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
@@ -93,7 +102,7 @@ def relabel(cluster: Cluster) -> None:
 
 
 def put_back(cluster: Cluster) -> str | None:
-    """The node whose volume has other files than it has left there; None if there is none."""
+    """Return the node whose files in the adopted volume the owner has replaced; None if there is none."""
     for node in cluster.project.spec.application.volumes:
         found = cluster.runtime.state(node)
         is_stopped = found.state in {State.STOPPED, State.ABSENT} and cluster.runtime.containers(node).inspect(node)
@@ -103,6 +112,9 @@ def put_back(cluster: Cluster) -> str | None:
 
 
 def require_own_files(cluster: Cluster) -> None:
-    """Refuse before another node starts, and serves the data that the owner has replaced."""
+    """Refuse if the owner has replaced the files in the adopted volume.
+
+    Another node would otherwise start, and serve the data that were replaced.
+    """
     if node := put_back(cluster):
         raise put_back_error(node)

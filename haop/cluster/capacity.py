@@ -16,7 +16,10 @@ from haop.postgres.stats import ServerStats
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Findings about what runs out. All nodes are asked at once."""
+    """Yield findings about what runs out: disk space, connections, transaction IDs, certificates.
+
+    All nodes are asked at once.
+    """
     spec, history = cluster.project.spec, trends.read(cluster.project)
     with ThreadPoolExecutor(2 * len(status.nodes) + 1, thread_name_prefix="capacity") as pool:
         asked_disks = {node.name: pool.submit(_disk, cluster, node, history) for node in status.nodes}
@@ -43,7 +46,10 @@ def _load(cluster: Cluster, node: Reachable) -> tuple[ServerStats, tuple[Slot, .
 
 
 def _disk(cluster: Cluster, node: NodeStatus, history: History) -> DiskFacts | Gap:
-    """Asking a container is slow, so a fresh sample does, unless it shows a problem: that may have been solved."""
+    """Return the facts about a node's disk, from a recent sample or from the runtime.
+
+    Asking a container is slow, so a fresh sample does, unless it shows a problem: that may have been solved.
+    """
     if cluster.deployment.in_containers:
         sampled = history.fresh.disks.get(node.name) if history.fresh else None
         if sampled and not any(limits.disk([node.name], sampled, history)):
@@ -54,7 +60,10 @@ def _disk(cluster: Cluster, node: NodeStatus, history: History) -> DiskFacts | G
 
 
 def _certificates(cluster: Cluster, status: ClusterStatus, history: History) -> Mapping[str, datetime | Gap]:
-    """Like `_disk`: reading a certificate needs a slow import. A node may be unreachable because its own has ended."""
+    """Return when each certificate expires, from a recent sample unless that shows a problem.
+
+    Reading a certificate needs a slow import. A node may be unreachable because its own has ended.
+    """
     if fresh := history.fresh:
         sampled = {name: datetime.fromtimestamp(end, UTC) for name, end in fresh.certificates.items()}
         if all(node.name in sampled for node in status.nodes) and not any(limits.certificates(sampled, status.at)):
@@ -66,5 +75,5 @@ def _certificates(cluster: Cluster, status: ClusterStatus, history: History) -> 
 
 
 def _may_have_ended(node: Unreachable) -> bool:
-    """Whether a node's certificate may be the reason: it runs, and the connection failed without a wait."""
+    """Return whether an expired certificate may make a node unreachable: it runs, and the connection failed at once."""
     return node.service.state is State.RUNNING and node.kind in {NoAnswer.REFUSED, NoAnswer.DENIED}

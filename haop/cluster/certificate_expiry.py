@@ -21,7 +21,7 @@ _SSL_REQUEST = struct.pack("!ii", 8, 80877103)  # PostgreSQL's manual, "SSL Sess
 
 
 def examine(cluster: Cluster, *, without: Collection[str] = ()) -> Mapping[str, datetime | Gap]:
-    """When the certificate of each server expires: the nodes, and the members of etcd.
+    """Return when the certificate of each server expires: the nodes, and the members of etcd.
 
     `without` are nodes that do not answer; neither they nor the members on their hosts are waited for.
     """
@@ -51,7 +51,7 @@ def examine(cluster: Cluster, *, without: Collection[str] = ()) -> Mapping[str, 
 
 
 def not_after(certificate: bytes) -> datetime:
-    """The expiry time of a DER certificate (RFC 5280, 4.1). The library for it would cost the guard 9 MiB.
+    """Return the expiry time of a DER certificate (RFC 5280, 4.1). The library for it would cost the guard 9 MiB.
 
     Raises:
         HaopError: the content is not a certificate.
@@ -69,7 +69,7 @@ def not_after(certificate: bytes) -> datetime:
 
 
 def _elements(sequence: bytes) -> Iterator[bytes]:
-    """The contents of a DER sequence's elements, without the optional version of a certificate."""
+    """Yield the contents of a DER sequence's elements, without the optional version of a certificate."""
     while sequence:
         tag, length = sequence[:2]
         start = 2
@@ -82,7 +82,7 @@ def _elements(sequence: bytes) -> Iterator[bytes]:
 
 
 def _peer_certificate(server: Endpoint, tls: Path, *, is_postgres: bool) -> bytes:
-    """The server's certificate, in DER. No secret is sent, so the certificate is not verified."""
+    """Return the server's certificate, in DER. No secret is sent, so the certificate is not verified."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if not is_postgres:  # else etcd complains in its log

@@ -60,7 +60,9 @@ _held: list[_Locks] = []
 
 @contextmanager
 def held(project: Project, engine: Engine | None, command: str, *, replacing: bool = False) -> Iterator[None]:
-    """No other command changes the cluster while the context is open; with an engine, none of another machine either.
+    """Hold the locks that keep other commands from changing the cluster while the context is open.
+
+    With an engine, they also exclude the commands of other machines.
 
     The guard stays active. It is held only until there is a primary: if the command is `replacing` the data of nodes
     that do not run, or if another machine takes the writes.
@@ -80,7 +82,9 @@ def held(project: Project, engine: Engine | None, command: str, *, replacing: bo
 
 
 def ask(question: Callable[[], T]) -> T:
-    """Do without all these locks until the question is answered. After a no, other roles do not matter.
+    """Release the command's locks, ask the question, take the locks again, and return the answer.
+
+    After a no, changed roles of the nodes do not matter.
 
     Raises:
         Refused: another command is running by then, or the question was about a state that has changed.
@@ -93,7 +97,10 @@ def ask(question: Callable[[], T]) -> T:
 
 @contextmanager
 def released_for_images(project: Project, *, with_roles: bool = True) -> Iterator[None]:
-    """As `ask`, for a pull or a build over several hosts: an operator cannot end a command on another's machine."""
+    """Release the command's locks while images are pulled or built over several hosts.
+
+    An operator cannot end a command on another's machine.
+    """
     if not project.spec.hosts:
         yield
         return

@@ -19,7 +19,10 @@ _FILE_ERRORS = ("42501", "58", "XX000")
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Findings about running servers that cannot write. A primary's names no node, so that it blocks no switchover."""
+    """Yield findings about running servers that cannot write to their disks.
+
+    The finding about a primary names no node, so that it blocks no switchover.
+    """
     nodes = [*status.reachable]
     with ThreadPoolExecutor(len(status.nodes), thread_name_prefix="disk") as pool:
         failures = [*pool.map(lambda node: _write_failure(cluster, node.name), nodes)]
@@ -29,7 +32,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _write_failure(cluster: Cluster, name: str) -> Unanswered | None:
-    """Why a test write to a temporary file fails; None if it succeeds."""
+    """Return why a test write to a temporary file fails; None if it succeeds."""
     try:
         with cluster.connected(name) as connection:
             connection.execute(query("room"))
@@ -39,7 +42,10 @@ def _write_failure(cluster: Cluster, name: str) -> Unanswered | None:
 
 
 def _cannot_write(name: str, failure: Unanswered, *, is_primary: bool) -> Iterator[Finding]:
-    """Nothing for a server that has just stopped: the next observation reports that."""
+    """Yield the finding for a failed test write.
+
+    Nothing for a server that has just stopped: the next observation reports that.
+    """
     node, effect = (None, "writes fail") if is_primary else (name, "its replication will stop")
     if failure.code == DISK_FULL:
         yield Finding(

@@ -19,7 +19,10 @@ from haop.system.progress import Progress
 
 
 class Feature:
-    """Each hook does nothing by default. It is called whether `haop.toml` enables the feature or not."""
+    """The hooks that commands call on each feature.
+
+    Each hook does nothing by default. It is called whether `haop.toml` enables the feature or not.
+    """
 
     # On replaced data `haop up` starts the cluster without these sidecars, and without this feature's `after_up`.
     late_sidecars: ClassVar[frozenset[str]] = frozenset()
@@ -32,68 +35,92 @@ class Feature:
         return self.__module__.removesuffix(".feature").rpartition(".")[2]
 
     def place(self, cluster: Cluster, placement: Placement, progress: Progress | None) -> Placement:
-        """The placement, without what the feature cannot have on this machine. With `progress` it may take a while."""
+        """Return the placement of state and guard, without what the feature cannot have on this machine.
+
+        With `progress` it may take a while.
+        """
         return placement
 
     def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
-        """Before `haop up`: the cluster, with the edits that follow from what has changed around it."""
+        """Return the cluster with the configuration edits that outside changes require, before `haop up`."""
         return cluster
 
     def before_up(self, cluster: Cluster) -> None:
         """Raise `Refused` if the feature could not start. Changes nothing."""
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        """Called by `haop up` once the containers exist; `orphans` are the services removed from `haop.toml`."""
+        """Check or prepare the feature in `haop up`, once the containers exist and before they start.
+
+        `orphans` are the services removed from `haop.toml`.
+        """
 
     def clean_up(self, cluster: Cluster) -> None:
         """Remove the leftovers of an interrupted command; `haop up` has repaired the cluster."""
 
     def beside_after_up(self, cluster: Cluster) -> None:
-        """Called in a thread during all `after_up` hooks, for a short script that none of them needs."""
+        """Run a short script of the feature in a thread, beside the `after_up` hooks, none of which may need it."""
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Called once replication is verified, before services are restarted for a changed `haop.toml`."""
+        """Set up the feature in `haop up`, once replication is verified.
+
+        Services are restarted for a changed `haop.toml` only afterwards.
+        """
 
     def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
-        """Wait until the feature's own ones among these work."""
+        """Wait until the feature's own services among the restarted ones work."""
 
     def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
-        """Provide what the folder does not bring along: the backups are about to be read where no node may have run."""
+        """Provide what the project folder does not bring along to a new machine.
+
+        The backups are about to be read where no node may have run.
+        """
 
     def before_replacement(self, cluster: Cluster) -> None:
-        """Note what only the present data can tell: a command is about to replace them by older ones."""
+        """Record what only the present data can tell, before a command replaces them with older data."""
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
-        """Do the feature's part of that task, once the cluster runs on replaced data. Returns warnings."""
+        """Do the feature's part of a post-restore task, once the cluster runs on replaced data. Returns warnings."""
         return ()
 
     def routes(self, cluster: Cluster) -> Iterable[Route]:
-        """The feature's addresses at which the application writes."""
+        """Return the feature's addresses at which the application writes."""
         return ()
 
     def follow_passwords(self, cluster: Cluster) -> None:
-        """Called by the guard every few seconds, while an application has other passwords than `.env`."""
+        """Set the application's new passwords on its roles.
+
+        The guard calls this every few seconds while an application has other passwords than `.env`.
+        """
 
     def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
-        """With `[follow]`, by their names. Each runs until the event is set; to set it restarts the guard."""
+        """Return the feature's threads for the guard of a cluster with `[follow]`, by name.
+
+        Each runs until the event is set; to set it restarts the guard.
+        """
         return {}
 
     def warnings(self, cluster: Cluster) -> Iterable[Finding]:
-        """Findings that only `haop up` prints; they do not change its exit code."""
+        """Return findings that only `haop up` prints; they do not change its exit code."""
         return ()
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
-        """Findings for `haop status`."""
+        """Return the feature's findings for `haop status`."""
         return ()
 
     def find_passwords(self, cluster: Cluster) -> bool:
-        """The primary refuses the application's role in `haop status`. True: the login is worth another try."""
+        """Look for the application's current password, and return whether its login is worth another try.
+
+        `haop status` calls this when the primary refuses the application's role.
+        """
         return False
 
     def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterable[Finding]:
-        """What the new primary will not have, for the plan of a switchover. Changes nothing, and refuses nothing."""
+        """Return what the new primary will not have, for the plan of a switchover.
+
+        Changes nothing, and refuses nothing.
+        """
         return ()
 
     def before_switchover(self, cluster: Cluster, new: str | None, progress: Progress, *, force: bool) -> None:
@@ -102,7 +129,9 @@ class Feature:
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
     ) -> AbstractContextManager[EventCallback]:
-        """A context around a switchover or a restart of the primary. Yields an `EventCallback` that also calls `note`.
+        """Return a context around a switchover or a restart of the primary.
+
+        Yields an `EventCallback` that also calls `note`.
 
         Args:
             cluster: the cluster.
@@ -113,21 +142,30 @@ class Feature:
         return nullcontext(note)
 
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
-        """Called by `haop failover`, not by the guard."""
+        """Do the feature's work after `haop failover`; the guard does not call this."""
 
     def forget_timelines(self, cluster: Cluster) -> None:
-        """Called by `haop upgrade` while no node runs: the next primary may have a lower timeline and WAL position."""
+        """Discard the timelines and WAL positions that the feature has stored.
+
+        `haop upgrade` calls this while no node runs: the next primary may have lower ones.
+        """
 
     def acknowledge(self, project: Project) -> Iterable[str]:
         """Forget the losses that the feature reports. Returns what was lost."""
         return ()
 
     def acknowledge_alone(self, project: Project) -> Iterable[str]:
-        """As `acknowledge`, but only called if nothing else was open: consent to lost commits must not delete files."""
+        """Clear the feature's reports whose acknowledgement deletes files, and return what was lost.
+
+        This is called only if nothing else was open: consent to lost commits must not delete files.
+        """
         return ()
 
     def after_join(self, cluster: Cluster, start: Path) -> None:
-        """`haop join`, run in the folder `start`, has made this machine an operator of a cluster over hosts."""
+        """Set up the feature after `haop join` has made this machine an operator of a cluster over hosts.
+
+        `start` is the folder in which the command was run.
+        """
 
     def after_deletion(self, cluster: Cluster) -> None:
         """Remove the feature's records of the data that `haop down --volumes` has deleted."""
@@ -142,7 +180,7 @@ def features(*, of_follower: bool = False) -> list[Feature]:
 
 
 def prepare_switchover(cluster: Cluster, new: str | None, progress: Progress, *, force: bool = False) -> None:
-    """All features' `before_switchover`."""
+    """Let every feature prepare the standby `new` for a switchover; without `force`, a feature may refuse."""
     for feature in features():
         feature.before_switchover(cluster, new, progress, force=force)
 
@@ -151,7 +189,10 @@ def prepare_switchover(cluster: Cluster, new: str | None, progress: Progress, *,
 def planned_stop(
     cluster: Cluster, note: EventCallback = ignore_event, *, force: bool = False, cancellable: bool = True
 ) -> Iterator[EventCallback]:
-    """All features' `around_planned_stop`, so that clients wait. The last feature gets each event first."""
+    """Enter every feature's context around a planned stop of the primary, so that clients wait.
+
+    The last feature gets each event first.
+    """
     with ExitStack() as contexts:
         for feature in features():
             note = contexts.enter_context(
@@ -161,19 +202,19 @@ def planned_stop(
 
 
 def prepare_machine(cluster: Cluster, progress: Progress) -> None:
-    """All features' `on_new_machine`."""
+    """Let every feature provide what it needs on a machine where no node may have run."""
     for feature in features():
         feature.on_new_machine(cluster, progress)
 
 
 def prepare_replacement(cluster: Cluster) -> None:
-    """All features' `before_replacement`."""
+    """Let every feature record what it needs of the present data, before older data replace them."""
     for feature in features():
         feature.before_replacement(cluster)
 
 
 def stop_features(cluster: Cluster) -> bool:
-    """All features' `stop`. Returns whether a process was running."""
+    """Stop every feature's processes that the runtime does not manage. Returns whether a process was running."""
     with guard_hold.hold(cluster.project):  # not during a failover
         stopped = [feature.stop(cluster) for feature in features()]
     return any(stopped)

@@ -21,7 +21,7 @@ _UNSAFE_IF_OFF = {
 
 
 def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: str | None) -> Iterator[Finding]:
-    """The findings about the servers that answered."""
+    """Yield findings about the durability, replication, access rules and collations of the servers that answered."""
     for node, server in servers.items():
         yield from _durability(spec, node, server)
         yield from _replication(spec, node, server, servers.get(primary or ""))
@@ -37,7 +37,9 @@ def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: s
 
 
 def _collation_hint(change: str, database: str) -> str:
-    """For a row of collations.sql. REFRESH refuses a change from or to a library without versions.
+    """Return the commands that repair a changed collation, given as a row of collations.sql.
+
+    REFRESH refuses a change from or to a library without versions.
 
     >>> print(_collation_hint("collation es (1, now 2)", "a"))
     in each database that uses it, such as a: REINDEX DATABASE "a"; ALTER COLLATION "es" REFRESH VERSION
@@ -60,7 +62,7 @@ def _collation_hint(change: str, database: str) -> str:
 
 
 def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:
-    """A data directory that its server cannot use, or that others can read."""
+    """Yield a finding if a data directory has the wrong owner, or a mode that lets others read it."""
     if not disk.owned or disk.mode not in {0o700, 0o750}:
         owner = "" if disk.owned else ", and does not belong to the server's user"
         yield Finding(
@@ -73,7 +75,7 @@ def of_data_directory(node: str, disk: DiskFacts) -> Iterator[Finding]:
 
 
 def setting_hint(spec: ClusterSpec, node: str, server: ServerFacts, name: str) -> str:
-    """How to correct a setting, in the place where it was made."""
+    """Return how to correct a setting, in the place where it was made."""
     if name in server.overridden:
         return Hint(f"{reset_command(node, name)}; then haop up", "up")
     if name in spec.parameters:
@@ -82,7 +84,7 @@ def setting_hint(spec: ClusterSpec, node: str, server: ServerFacts, name: str) -
 
 
 def reset_command(node: str, *names: str) -> str:
-    """The command that undoes ALTER SYSTEM."""
+    """Return the command that undoes ALTER SYSTEM."""
     return superuser_sql(*(f"ALTER SYSTEM RESET {name}" for name in names), "SELECT pg_reload_conf()", node=node)
 
 

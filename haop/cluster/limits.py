@@ -32,7 +32,7 @@ _MAKE_ROOM = "free disk space or enlarge the disk, but delete nothing in pg_wal;
 
 
 def distinct_disks(spec: ClusterSpec, disks: Mapping[str, DiskFacts | Gap]) -> Iterator[tuple[list[str], DiskFacts]]:
-    """Each disk once, with the nodes that share it. Disks of different hosts may have the same name."""
+    """Yield each disk once, with the nodes that share it. Disks of different hosts may have the same name."""
     shared: dict[tuple[str, str], dict[str, DiskFacts]] = defaultdict(dict)
     for name, facts in disks.items():
         if isinstance(facts, DiskFacts):
@@ -42,7 +42,7 @@ def distinct_disks(spec: ClusterSpec, disks: Mapping[str, DiskFacts | Gap]) -> I
 
 
 def disk(nodes: Sequence[str], facts: DiskFacts, history: History) -> Iterator[Finding]:
-    """Findings about the disk that these nodes share."""
+    """Yield findings if the disk that these nodes share is almost full, or is filling up."""
     if not facts.size_bytes:  # some network file systems report no size
         return
     share, node = facts.free_bytes / facts.size_bytes, nodes[0] if len(nodes) == 1 else None
@@ -73,7 +73,7 @@ def disk(nodes: Sequence[str], facts: DiskFacts, history: History) -> Iterator[F
 def slots(
     spec: ClusterSpec, by_node: Mapping[str, Sequence[Slot]], disks: Mapping[str, DiskFacts | Gap]
 ) -> Iterator[Finding]:
-    """One finding for each standby whose slot retains much WAL, and one for each node with other such slots."""
+    """Yield a finding for each standby whose slot retains much WAL, and for each node with other such slots."""
     owners = {node.slot: node.name for node in spec.nodes}
     # Patroni keeps a copy of each slot on every node: the one that retains most stands for all.
     ordered = sorted(
@@ -100,7 +100,7 @@ def slots(
 
 
 def certificates(ends: Mapping[str, datetime | Gap], now: datetime) -> Iterator[Finding]:
-    """Certificates that have ended, or will soon; `haop up` renews them a year before."""
+    """Yield a finding for each certificate that has expired, or will soon; `haop up` renews them a year before."""
     for name, end in ends.items():
         if isinstance(end, datetime) and end < now + CERTIFICATE_SOON:
             yield Finding(
@@ -113,7 +113,7 @@ def certificates(ends: Mapping[str, datetime | Gap], now: datetime) -> Iterator[
 
 
 def server(node: str, stats: ServerStats, history: History) -> Iterator[Finding]:
-    """Findings about the clients of any server."""
+    """Yield findings about the clients of a primary or standby, such as too many connections or deadlocks."""
     share = stats.connections / max(stats.connections_limit, 1)
     used = f"{stats.connections} of {stats.connections_limit} connections"
     hint = Hint(
@@ -137,7 +137,7 @@ def server(node: str, stats: ServerStats, history: History) -> Iterator[Finding]
 
 
 def primary(node: str, stats: ServerStats, history: History) -> Iterator[Finding]:
-    """Findings about vacuum and checkpoints, which only a primary decides."""
+    """Yield findings about a primary's vacuum and checkpoints."""
     age, kind = max((stats.transaction_id_age, "transaction"), (stats.multixact_id_age, "multixact"))
     if age > ID_AGE:
         yield Finding(

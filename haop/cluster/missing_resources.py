@@ -17,20 +17,22 @@ _GUARD = "guard"
 def explained(
     spec: ClusterSpec, status: ClusterStatus, findings: Sequence[Finding], missing: Mapping[str, Collection[Part]]
 ) -> Sequence[Finding]:
-    """The findings, of which the worst effect comes first and names the parts; without an effect, a note does. Pure.
+    """Return the findings, with the missing Docker resources named in the worst finding that they have caused.
 
-    `missing` has the parts by service.
+    That finding comes first; if there is none, a new one names the resources. Pure.
+
+    `missing` has the resources by service.
     """
     if not missing:
         return findings
-    parts = {part for each in missing.values() for part in each}
-    cause = f"{named(parts)} {'are' if len(parts) > 1 else 'is'} missing"
+    resources = {resource for each in missing.values() for resource in each}
+    cause = f"{named(resources)} {'are' if len(resources) > 1 else 'is'} missing"
     effects = [each for each in findings if _is_effect(spec, each, missing)]
     if not effects:
-        return [_note(cause, parts), *findings]
+        return [_note(cause, resources), *findings]
     others = [each for each in findings if each not in effects]
     effects.sort(key=lambda each: list(Severity).index(each.severity))
-    first, *rest = (replace(each, hint=_hint(spec, status, each, parts)) for each in effects)
+    first, *rest = (replace(each, hint=_hint(spec, status, each, resources)) for each in effects)
     return [replace(first, message=f"{first.message}; {cause}"), *rest, *others]
 
 
@@ -44,14 +46,14 @@ def _is_effect(spec: ClusterSpec, finding: Finding, missing: Mapping[str, Collec
     return finding.code in _OF_A_SERVICE and finding.node in missing
 
 
-def _hint(spec: ClusterSpec, status: ClusterStatus, effect: Finding, parts: Collection[Part]) -> str | None:
+def _hint(spec: ClusterSpec, status: ClusterStatus, effect: Finding, resources: Collection[Part]) -> str | None:
     if not effect.hint:  # another cause must be removed first
         return None
     if effect.code == "no-primary" and _only_standbys_have_data(status):
         return Hint("promote a standby: haop failover, then: haop up", "failover", "up")
     if effect.code in {"no-primary", "fenced"}:
         return effect.hint
-    needs_haop = any(part.name == spec.application.endpoint_volume for part in parts)
+    needs_haop = any(resource.name == spec.application.endpoint_volume for resource in resources)
     if effect.node in spec.application.sidecars and not needs_haop:
         return effect.hint
     return only_up("create what is missing")
@@ -62,9 +64,9 @@ def _only_standbys_have_data(status: ClusterStatus) -> bool:
     return 0 < len(status.standbys) == len(with_data)
 
 
-def _note(cause: str, parts: Collection[Part]) -> Finding:
+def _note(cause: str, resources: Collection[Part]) -> Finding:
     note = Finding(code="part-missing", severity=Severity.INFO, message=cause, hint=only_up("create what is missing"))
-    if all(part.kind is Kind.CONTAINER for part in parts):
+    if all(resource.kind is Kind.CONTAINER for resource in resources):
         # Every prune removes a container that has done its work. A hint would change the exit code of --strict.
         return replace(note, message=f"{cause}, which does no harm; to create it: haop up", hint=None)
     return note

@@ -22,7 +22,7 @@ from haop.system.waiting import wait_until
 
 
 def find(cluster: Cluster) -> Sequence[str]:
-    """The names of the orphans.
+    """Return the names of the nodes and services that still exist, although `haop.toml` no longer has them.
 
     Raises:
         Refused: an orphan has the primary's data. Without it, the cluster would get a second primary, or have none.
@@ -43,7 +43,10 @@ def find(cluster: Cluster) -> Sequence[str]:
 
 @contextmanager
 def never_promoted(cluster: Cluster, names: Sequence[str]) -> Iterator[None]:
-    """Until the guard has the new `haop.toml`: its successor would not know such a primary, and promote another one.
+    """Keep the guard from promoting these orphans while the context is open.
+
+    That is needed until the guard has the new `haop.toml`: its successor would not know such a primary, and promote
+    another one.
 
     Raises:
         Refused: one of them was promoted just now.
@@ -56,7 +59,7 @@ def never_promoted(cluster: Cluster, names: Sequence[str]) -> Iterator[None]:
 
 
 def removal_plan(cluster: Cluster, names: Sequence[str]) -> tuple[str, ...]:
-    """A line for each orphan, with the data that its removal deletes."""
+    """Return a line for each orphan, with the data that its removal deletes."""
     return tuple(f"remove {name}, which is not in haop.toml: {_deleted(cluster, name)}" for name in names)
 
 
@@ -71,7 +74,7 @@ def remove(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
 
 
 def findings(names: Sequence[str]) -> tuple[Finding, ...]:
-    """A finding for each orphan."""
+    """Return a finding for each orphan."""
     return tuple(
         Finding(
             code="not-in-haop-toml",
@@ -115,7 +118,7 @@ def _was_primary(cluster: Cluster, name: str) -> bool:
 
 
 def _is_primary(cluster: Cluster, name: str) -> bool:
-    """Whether the node is primary, or would start as one; false for a fenced former primary."""
+    """Return whether the node is primary, or would start as one; false for a fenced former primary."""
     try:
         return cluster.may_be_primary(name)
     except HaopError:  # a volume without a container: stack/ no longer has the service that could read it

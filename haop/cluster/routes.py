@@ -33,7 +33,7 @@ class Route:
 
 
 def failures(cluster: Cluster, routes: Iterable[Route]) -> Iterator[Finding]:
-    """A finding for each route that takes no write within some seconds."""
+    """Yield a finding for each route that takes no write within some seconds."""
     for route in routes:
         if why := _problem(cluster, route):
             yield replace(route.failure, message=f"{route.failure.message}: {why}")

@@ -15,7 +15,7 @@ def identity(cluster: Cluster) -> str:
 
 
 def written_rows(cluster: Cluster, since: str) -> str:
-    """A clause that names the tables with the most changed rows since `counters` returned that text.
+    """Return a clause that names the tables with the most changed rows since `counters` returned that text.
 
     The counters miss open sessions, TRUNCATE and dropped tables, so they never prove that nothing was written.
     """

@@ -17,7 +17,7 @@ _OPEN_DATABASES = "SELECT datname::text FROM pg_database WHERE datallowconn AND 
 
 
 def on_primary(cluster: Cluster, database: str = maintenance.DATABASE) -> AbstractContextManager[BoundedConnection]:
-    """A superuser's session on the primary.
+    """Return a superuser's session on the primary.
 
     Raises:
         NoPrimary: there is none.
@@ -27,12 +27,12 @@ def on_primary(cluster: Cluster, database: str = maintenance.DATABASE) -> Abstra
 
 
 def with_login(cluster: Cluster, login: Login) -> AbstractContextManager[BoundedConnection]:
-    """A session on the primary that can read any name. A statement with such a name needs `run`."""
+    """Return a session on the primary that can read any name. A statement with such a name needs `run`."""
     return _session_at(_primary_endpoint(cluster), login)
 
 
 def database_names(cluster: Cluster) -> list[str]:
-    """The databases that allow connections.
+    """Return the databases that allow connections.
 
     Raises:
         Refused: the name of one is not UTF-8, so that haop cannot connect to it.

@@ -1,4 +1,7 @@
-"""Why services do not run, where the reason is no finding: the catalogue can only relate findings to each other."""
+"""Explains why services do not run, where the reason is not itself a finding.
+
+The catalog of findings can only relate findings to each other.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,7 +22,7 @@ _STOPPED = {"addon-down", "unreachable"}
 
 
 def explained(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-    """The findings, with what the cluster's records say about services that do not run."""
+    """Return the findings, with what the cluster's records say about services that do not run."""
     with suppress(HaopError, OSError):  # the findings are then reported without the explanation
         findings = _without_resting(cluster, findings)
         findings = _with_late_start(cluster, findings)
@@ -28,7 +31,10 @@ def explained(cluster: Cluster, status: ClusterStatus, findings: Sequence[Findin
 
 
 def _without_resting(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[Finding]:
-    """What does not run on a machine that takes no writes is no problem; a server on fenced data is one."""
+    """Return the findings without those about services that rest because this machine takes no writes.
+
+    A server on fenced data remains a problem.
+    """
     spec = cluster.project.spec
     if pairing.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
         resting = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.application.sidecars}
@@ -40,7 +46,10 @@ def _without_resting(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[
 
 
 def _with_late_start(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[Finding]:
-    """Services that wait for the last steps after replaced data have nothing to say in their logs."""
+    """Return the findings with a better hint for services that wait for the post-restore tasks.
+
+    The logs of these services say nothing.
+    """
     spec = cluster.project.spec
     replaced = replacement.pending(cluster.project)
     if not (replaced and Task.ARCHIVE in replaced.tasks):
@@ -53,7 +62,7 @@ def _with_late_start(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[
 
 
 def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
-    """Say so if no node answers because somebody has stopped them, or because their data are on another machine."""
+    """Return the findings with the cause of an outage: the nodes were stopped, or their data are on another machine."""
     outage = next((each for each in findings if each.code == "no-primary"), None)
     if not outage or any(status.reachable):
         return findings

@@ -38,7 +38,7 @@ class Counters:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sample:
-    """What could be read at one moment."""
+    """The disks, counters and certificates that could be read at one moment."""
 
     at: float  # seconds since 1970
     disks: Mapping[str, DiskFacts] = field(default_factory=dict)
@@ -54,7 +54,7 @@ class History:
     now: float
 
     def within(self, seconds: float) -> list[Sample]:
-        """The samples of the last seconds; none from the future, which a clock that was set back leaves."""
+        """Return the samples of the last seconds; none from the future, which a clock that was set back leaves."""
         return [each for each in self.samples if 0 <= self.now - each.at <= seconds]
 
     @property
@@ -63,7 +63,7 @@ class History:
         return next(reversed(self.within(scaled(_FRESH_SECONDS))), None)
 
     def increase(self, node: str, seconds: float) -> Counters:
-        """How much a node's counters have grown. A step with a reset adds nothing.
+        """Return how much a node's counters have grown. A step with a reset adds nothing.
 
         Checkpoints count only while the node stayed primary: a standby counts its attempts at restartpoints there.
         """
@@ -76,12 +76,18 @@ class History:
         )
 
     def seconds_left(self, node: str, disk: DiskFacts) -> float | None:
-        """The time until a node's disk is full at the present rate; None if it does not fill, or that is unknown."""
+        """Return the time until a node's disk is full at the present rate.
+
+        Returns None if it does not fill, or that is unknown.
+        """
         rate = max(self._fill_rates(node, disk.filesystem), default=0.0)
         return disk.free_bytes / rate if rate > 0 else None
 
     def _fill_rates(self, node: str, filesystem: str) -> Iterator[float]:
-        """Bytes a second in each window: the median of its thirds, so that one large file is not taken for a rate."""
+        """Yield the bytes a second by which a disk fills, for each time window.
+
+        Each is the median of the window's thirds, so that one large file is not taken for a rate.
+        """
         for window in _RATE_WINDOWS_SECONDS:
             free = {
                 each.at: disk.free_bytes
@@ -96,7 +102,7 @@ class History:
                 yield sorted((free[a] - free[b]) / (b - a) for a, b in pairwise(sorted(cuts)))[1]
 
     def thinned(self) -> list[Sample]:
-        """The samples that are worth keeping."""
+        """Return the samples to store: all recent ones, and the older ones at longer intervals."""
         dense = self.within(_DENSE_SECONDS)
         older = self.within(_KEPT_SECONDS)[: -len(dense) or None]
         sparse = {each.at // _SPARSE_STEP_SECONDS: each for each in older}
@@ -104,7 +110,7 @@ class History:
 
 
 def read(project: Project) -> History:
-    """The stored samples; none if the file is missing or damaged."""
+    """Return the stored samples; none if the file is missing or damaged."""
     try:
         samples = [_parsed(each) for each in TRENDS.read_if_intact(project) or ()]
     except (ValueError, TypeError, KeyError, AttributeError):
@@ -122,7 +128,10 @@ def _parsed(stored: Mapping[str, Any]) -> Sample:
 
 
 def sample(cluster: Cluster) -> None:
-    """Add a sample; call it every `INTERVAL_SECONDS`. A node that is down is left out; a full disk loses the sample."""
+    """Store a sample of the nodes' disks and counters; call it every `INTERVAL_SECONDS`.
+
+    A node that is down is left out; a full disk loses the sample.
+    """
     names = [node.name for node in cluster.project.spec.nodes]
     with ThreadPoolExecutor(2 * len(names), thread_name_prefix="trends") as pool:
         disks = zip(names, pool.map(cluster.runtime.disk, names), strict=True)

@@ -1,4 +1,4 @@
-"""The endpoint as a service of another Compose project: its keys there.
+"""The Compose keys with which the endpoint runs as the adopted service of the application's project.
 
 It needs an image of PostgreSQL, and one volume with HAProxy, scripts, secrets and settings. So the keys name no file
 of the host, and hardly ever change.
@@ -31,12 +31,18 @@ VARIABLES = {"PGPASSFILE": f"{_SECRETS}/passfile"}  # for psql and pg_dump in it
 
 
 def labels(cluster: str, settings: str) -> dict[str, str]:
-    """`settings` is a checksum: Compose replaces the container when it changes."""
+    """Return the labels of the adopted service's container.
+
+    `settings` is a checksum: Compose replaces the container when it changes.
+    """
     return {"io.haop.guest": cluster, SETTINGS: settings, "com.centurylinklabs.watchtower.enable": "false"}
 
 
 def settings(environment: Mapping[str, str]) -> str:
-    """The file that endpoint.sh reads at its start. A variable of the container takes precedence."""
+    """Return the shell file with the environment variables that endpoint.sh reads at its start.
+
+    A variable of the container takes precedence.
+    """
     own = {"HAOP_PRIVATE": f"{_FOLDER}/private", "HAOP_SECRETS": _SECRETS, "HAOP_SOCKET": "/var/run/postgresql"}
     values = {**environment, **own}
     return "".join(f'[ "${{{name}+set}}" ] || export {name}={shlex.quote(text)}\n' for name, text in values.items())

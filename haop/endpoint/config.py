@@ -80,7 +80,7 @@ class PrimaryEndpoint(Sidecar):
         return self.settings.guest
 
     def service(self, context: SidecarContext) -> Service:
-        """The service logs in to the nodes as the monitoring role."""
+        """Return the definition of the endpoint's service, which logs in to the nodes as the monitoring role."""
         nodes = (
             # Qualified with the network's name: an adopted application's network may have its own db1.
             f"{name} {f'{name}.{context.cluster}' if context.own_network else node_address.host} {node_address.port}\n"
@@ -149,12 +149,12 @@ class ReplicaEndpoint(PrimaryEndpoint):
 
     @property
     def guest_of(self) -> None:
-        """None: an adopted application uses only the primary's endpoint."""
+        """The adopted service that this endpoint runs as: None, since only the primary's endpoint is one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostEndpoint(PrimaryEndpoint):
-    """Both routes, on one of several hosts."""
+    """Routes connections to the primary and to a standby, on one of several hosts."""
 
     name: ClassVar[str] = PROXY.rstrip("-")
     table: ClassVar[str] = TABLE
@@ -169,14 +169,14 @@ class HostEndpoint(PrimaryEndpoint):
 
     @property
     def guest_of(self) -> None:
-        """None: it is in its host's own network."""
+        """The adopted service that this endpoint runs as: None, since it is in its host's own network."""
 
     def on(self, host: str) -> Self:
         return replace(self, host=host)
 
     @property
     def ports(self) -> int:
-        """None of its own: `check_ports` knows those of the table."""
+        """The number of the sidecar's own ports: 0, since `check_ports` knows those of `[endpoint]`."""
         return 0
 
     def service(self, context: SidecarContext) -> Service:
@@ -189,25 +189,27 @@ SIDECARS = (PrimaryEndpoint, ReplicaEndpoint, HostEndpoint)
 
 
 def to_primary(spec: ClusterSpec) -> list[str]:
-    """The sidecars that lead to the primary."""
+    """Return the names of the endpoint sidecars that lead to the primary."""
     endpoints = {name: each for name, each in spec.sidecars.items() if isinstance(each, PrimaryEndpoint)}
     return [name for name, each in endpoints.items() if each.leads_to == "primary"]
 
 
 def settings_checksum(spec: ClusterSpec) -> str:
-    """Changes with what an endpoint reads only at its start."""
+    """Return a checksum of the scripts and settings that an endpoint reads only at its start."""
     assert spec.endpoint
     values = [*spec.endpoint.allow], _connections(max_connections(spec.parameters)), bool(spec.tunnel_hosts)
     return built("endpoint", *sources(*_SOURCES), base=repr(values)).partition(":")[2]
 
 
 def is_published(spec: ClusterSpec) -> bool:
-    """Whether there is an endpoint with a port on this machine, or on each host."""
+    """Return whether there is an endpoint with a port on this machine, or on each host."""
     return bool(spec.endpoint and spec.endpoint.port)
 
 
 def address(spec: ClusterSpec, *, read: bool, network: bool) -> Endpoint:
-    """The endpoint for the primary, or with `read` for a standby; with `network`, as containers reach it.
+    """Return the address of the endpoint for the primary, or with `read` for a standby.
+
+    With `network`, it is the address that containers use.
 
     Raises:
         Refused: no such endpoint is configured.
@@ -233,7 +235,7 @@ def _connections(of_server: int) -> int:
 
 
 def _secrets_over_hosts(context: SidecarContext) -> dict[str, str]:
-    """For etcd, Patroni and the tunnels."""
+    """Return the files with which an endpoint reaches etcd, Patroni and the tunnels."""
     if not context.voters:
         return {}
     return {
@@ -256,7 +258,10 @@ def _environment_over_hosts(context: SidecarContext) -> dict[str, str]:
 
 
 def _passfile(context: SidecarContext) -> str:
-    """A password file for psql, which needed none in the adopted container. client.sh expects haop's role first."""
+    """Return a password file for psql, which needed none in the adopted container.
+
+    client.sh expects haop's role first.
+    """
     user, password = authentication.admin_of(context.secrets)
     accounts = {user: password, "postgres": context.secrets["POSTGRES_PASSWORD"]}
     accounts |= {context.owner: context.secrets["DATABASE_PASSWORD"]}

@@ -83,7 +83,10 @@ class EndpointFeature(Feature):
         return findings.findings(cluster, status)
 
     def routes(self, cluster: Cluster) -> Iterator[Route]:
-        """Over several hosts each has its own, which may listen only on its loopback interface."""
+        """Yield the endpoint addresses at which the application writes.
+
+        Over several hosts each host has its own, which may listen only on its loopback interface.
+        """
         spec, name = cluster.project.spec, PrimaryEndpoint.name
         if not (endpoint := spec.endpoint):
             return
@@ -111,7 +114,7 @@ class EndpointFeature(Feature):
             yield Route(address=Endpoint(LOOPBACK, endpoint.port), failure=failure)
 
     def stop(self, cluster: Cluster) -> bool:
-        """An adopted service must not wait for the guard: the command stops the nodes."""
+        """Tell the adopted service that the cluster is being stopped, so that it does not wait for the guard."""
         if cluster.project.spec.application.shares_machine:
             running.tell(cluster, "stopped", "the cluster is being stopped")
         return False
@@ -161,7 +164,7 @@ class EndpointSupervisor:
         self.names = tuple(self._due)
 
     def due_for_restart(self, now: float) -> Iterator[str]:
-        """The endpoints that are due for a restart."""
+        """Yield the endpoints that are due for a restart."""
         for name in [name for name, due in self._due.items() if due <= now]:
             self._due[name] = now + _PROBE_SECONDS
             if not self._cluster.runtime.still_runs(name) and self.exit_reason(name):
@@ -172,7 +175,7 @@ class EndpointSupervisor:
                 self._backoff[name] = _PROBE_SECONDS
 
     def exit_reason(self, name: str) -> str | None:
-        """How the endpoint exited; None if it runs, or an operator stopped or removed its container."""
+        """Return how the endpoint exited; None if it runs, or an operator stopped or removed its container."""
         found = self._cluster.runtime.state(name)
         if found.state in {State.RUNNING, State.PAUSED}:
             return None

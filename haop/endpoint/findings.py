@@ -45,15 +45,21 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     for endpoint, answer in zip(endpoints, answers, strict=True):
         yield from _of_endpoint(cluster, endpoint, answer)
     if cluster.project.spec.application.hosts_endpoint and not any(endpoint.place for endpoint in endpoints):
-        yield from _without_guest(cluster, status)
+        yield from _adopted_service_down(cluster, status)
     for standby in status.standbys:
         with tolerated(f"the log of {standby.name} was not searched for refused writes"), suppress(HostUnreachable):
             yield from _writes_to(cluster, standby.name)
 
 
-def _without_guest(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """No machine that haop can ask runs the application's endpoint. A spare copy may be stopped, but not every one."""
-    service, where = cluster.project.spec.application.service, " and ".join(running.stopped_guests(cluster))
+def _adopted_service_down(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """Yield a finding because no machine that haop can ask runs the adopted service, unless it may run elsewhere.
+
+    A spare container may be stopped, but not every one.
+    """
+    service, where = (
+        cluster.project.spec.application.service,
+        " and ".join(running.machines_with_stopped_service(cluster)),
+    )
     if service:
         if _may_run_elsewhere(cluster, status):
             return
@@ -76,7 +82,10 @@ def _without_guest(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]
 
 
 def _may_run_elsewhere(cluster: Cluster, status: ClusterStatus) -> bool:
-    """An endpoint keeps a session on every node, wherever it runs; and an adopted service is the only endpoint."""
+    """Return whether the adopted service may run on a machine that haop cannot ask.
+
+    An endpoint keeps a session on every node, wherever it runs; and an adopted service is the only endpoint.
+    """
 
     def has_session(node: str) -> bool:
         with cluster.connected(node) as connection:
@@ -102,7 +111,7 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, answer: _Answer) -> Iterat
             hint=Hint(f"repair it: haop up; see why: {log}", "up"),
         )
     elif answer.settings is not None and answer.settings != _wanted_settings(cluster):
-        force = " --force-recreate" if endpoint.place else ""  # `haop up` cannot change another machine's lines
+        force = " --force-recreate" if endpoint.place else ""  # `haop up` cannot change another machine's override
         own = f"in your folder{where}, with any -f that you use: docker compose up --detach{force} {service}"
         yield Finding(
             code="restart-needed",
@@ -122,12 +131,15 @@ def _of_endpoint(cluster: Cluster, endpoint: Running, answer: _Answer) -> Iterat
 
 
 def problem(endpoint: Running) -> str | None:
-    """Why the endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
+    """Return why the endpoint does not lead to a primary, or None. Checked inside it: it may publish no port."""
     return _check(endpoint).problem
 
 
 def _ask_after_stall(cluster: Cluster, endpoint: Running, *, is_served: bool) -> _Answer:
-    """As `observe_after_stall`: one slow login must not fail a command. Status and alerts do not wait."""
+    """Check an endpoint, and retry after a timeout: one slow login must not fail a command.
+
+    Status and alerts do not wait.
+    """
     deadline = SYSTEM_CLOCK.monotonic() + (STALL_SECONDS if locks.COMMAND.command(cluster.project) else 0)
     while True:
         begun = SYSTEM_CLOCK.monotonic()
@@ -138,7 +150,10 @@ def _ask_after_stall(cluster: Cluster, endpoint: Running, *, is_served: bool) ->
 
 
 def _ask(cluster: Cluster, endpoint: Running, *, is_served: bool) -> _Answer:
-    """Run its script at most once. The settings matter only for a container that haop does not create."""
+    """Check an endpoint's route and settings, with at most one run of its script.
+
+    The settings matter only for a container that haop does not create.
+    """
     if not (cluster.project.spec.application.service or endpoint.place):
         return _Answer() if is_served else _Answer(problem(endpoint))
     if not is_served:
@@ -159,7 +174,10 @@ def _check(endpoint: Running, *arguments: str) -> _Answer:
 
 
 def _serves_application(cluster: Cluster) -> bool:
-    """Whether a login at its port on this machine reaches a primary. Several times as fast as `problem`."""
+    """Return whether a login at the endpoint's port on this machine reaches a primary.
+
+    Several times as fast as `problem`.
+    """
     endpoint = cluster.project.spec.endpoint
     if cluster.project.spec.hosts or not (endpoint and endpoint.port and endpoint.listen in {LOOPBACK, EVERY_ADDRESS}):
         return False
@@ -176,7 +194,7 @@ def _wanted_settings(cluster: Cluster) -> list[str]:
 
 
 def _last_restart(cluster: Cluster, endpoint: Running) -> datetime | None:
-    """The time of the latest recent restart: by the endpoint's own script, by the guard, or over hosts by Docker."""
+    """Return when the endpoint was recently restarted: by its own script, the guard, or over hosts by Docker."""
     name, since = endpoint.name, SYSTEM_CLOCK.now() - _RECENT
     if cluster.project.spec.hosts:
         with suppress(HaopError, ValueError):  # it prints nothing if it has not died; else as above

@@ -32,7 +32,7 @@ _POOLER, _POOLER_PORT = "pooler", 6432
 
 
 def container(spec: ClusterSpec) -> str:
-    """The name of the container that leads to the primary."""
+    """Return the name of the container that leads to the primary."""
     return f"{_project(spec)}-{PRIMARY_NAME}-1"
 
 
@@ -66,14 +66,20 @@ def take_over(old: Cluster, new: Cluster, progress: Progress) -> None:
 
 
 def join(cluster: Cluster) -> None:
-    """Start them, or replace those that are outdated. An operator's machine has no application, and gets none."""
+    """Start the endpoint containers on the old stack's network, or replace the outdated ones.
+
+    An operator's machine has no application, and gets none.
+    """
     if _network(cluster) and (_is_host(cluster) or was_started_here(cluster)) and _has_the_names(cluster):
         _remove_predecessor(cluster)
         _compose(cluster, "up", "--detach", "--remove-orphans")
 
 
 def renew(cluster: Cluster) -> None:
-    """For `haop up`: start those that this machine has had. Replacing them would disconnect their clients."""
+    """Start the endpoint containers on the old stack's network that this machine has had, for `haop up`.
+
+    Replacing them would disconnect their clients.
+    """
     if not was_started_here(cluster):
         return
     if not _network(cluster):
@@ -83,7 +89,7 @@ def renew(cluster: Cluster) -> None:
 
 
 def remove(cluster: Cluster) -> None:
-    """Remove them from this machine."""
+    """Remove the endpoint containers on the old stack's network from this machine."""
     if was_started_here(cluster):
         from haop.docker import helpers
 
@@ -92,7 +98,9 @@ def remove(cluster: Cluster) -> None:
 
 
 def reclaim(cluster: Cluster) -> None:
-    """For `haop up` on Compose: take the stack's names back, unless the other cluster takes the writes.
+    """Remove another cluster's endpoint containers from this stack's network, unless that cluster takes the writes.
+
+    `haop up` on Compose takes the stack's names back in this way.
 
     Raises:
         Refused: the network's clients would reach two clusters.
@@ -122,7 +130,10 @@ def _is_moving(project: Project) -> bool:
 
 
 def _has_the_names(cluster: Cluster) -> bool:
-    """Not while the cluster takes no writes, or the old stack's own endpoint runs."""
+    """Return whether the host names on the old stack's network should lead to this cluster.
+
+    Not while the cluster takes no writes, or the old stack's own endpoint runs.
+    """
     if not (name := _network(cluster)) or _is_moving(cluster.project):
         return False
     from haop.docker.containers import Containers
@@ -133,7 +144,10 @@ def _has_the_names(cluster: Cluster) -> bool:
 
 
 def _remove_predecessor(cluster: Cluster) -> None:
-    """After a move from hosts to hosts, the other machines still have the containers of the earlier cluster."""
+    """Remove another cluster's endpoint containers from the network.
+
+    After a move from hosts to hosts, the other machines still have the containers of the earlier cluster.
+    """
     from haop.docker import helpers
 
     docker = cluster.runtime.guests.local

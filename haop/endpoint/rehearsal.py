@@ -23,7 +23,9 @@ _UNVERIFIED = {"PGSSLMODE": "prefer", "PGSSLROOTCERT": ""}
 
 
 def run(cluster: Cluster, address: Endpoint, start: Callable[[str], None], progress: Progress) -> None:
-    """Try the address that the application uses. `start` starts the container under the name that it is given.
+    """Log in at the application's address through a temporary container of the new endpoint.
+
+    `start` starts the container under the name that it is given.
 
     Raises:
         HaopError: with the cause; nothing has changed for clients.
@@ -87,5 +89,8 @@ def _remedy(cluster: Cluster, readiness: int) -> str:
 
 
 def _program(cluster: Cluster, name: str) -> str:
-    """Not the wrapper in /usr/local/sbin, which would log in as haop if the program failed."""
+    """Return the path of a PostgreSQL program in the container.
+
+    Not the wrapper in /usr/local/sbin, which would log in as haop if the program failed.
+    """
     return f"/usr/lib/postgresql/{cluster.project.spec.postgres}/bin/{name}"

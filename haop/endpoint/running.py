@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """One endpoint."""
+    """A running endpoint, with a function that runs a command of its script."""
 
     name: str
     run: Callable[..., str]  # a command of its script; raises HaopError
@@ -28,7 +28,7 @@ class Running:
 
 
 def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
-    """Those that lead to the primary; with `for_reads`, the one for standbys, too."""
+    """Return the running endpoints that lead to the primary; with `for_reads`, the one for standbys, too."""
     spec = cluster.project.spec
     names = [*to_primary(spec)]
     if for_reads and ReplicaEndpoint.name in spec.sidecars:
@@ -36,17 +36,20 @@ def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
     found = [Running(name, partial(_run_script, cluster, name)) for name in names if _takes_commands(cluster, name)]
     if endpoint := spec.application.hosts_endpoint:
         scripts = cluster.runtime.guests.scripts(cluster.sidecar(endpoint.name))
-        found += [Running(endpoint.name, run, place) for place, run in scripts.items()]
+        found += [Running(endpoint.name, run, machine) for machine, run in scripts.items()]
     return found
 
 
-def stopped_guests(cluster: Cluster) -> list[str]:
-    """Over hosts: the machines on which the application's service exists, and does not run."""
-    return [place for place, is_running in cluster.runtime.guests.states().items() if not is_running]
+def machines_with_stopped_service(cluster: Cluster) -> list[str]:
+    """Return the machines of a cluster over hosts on which the adopted service exists, and does not run."""
+    return [machine for machine, is_running in cluster.runtime.guests.states().items() if not is_running]
 
 
 def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
-    """Fill the volume of the application's service; see `Guests.provide`. On one machine apply.sh does the most."""
+    """Fill the adopted service's volume with HAProxy, scripts and secrets.
+
+    With `only_here`, not on other machines. On one machine apply.sh does the most.
+    """
     application = cluster.project.spec.application
     if endpoint := application.hosts_endpoint:
         cluster.runtime.guests.provide(cluster.sidecar(endpoint.name), only_here=only_here)
@@ -59,7 +62,7 @@ def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
 
 
 def has_service_files(cluster: Cluster) -> bool:
-    """Whether that volume is filled on this machine. HAProxy comes last."""
+    """Return whether the adopted service's volume is filled on this machine. HAProxy comes last."""
     from haop.docker import haproxy_volume  # noqa: PLC0415 - see above
 
     spec, runtime = cluster.project.spec, cluster.runtime
@@ -68,13 +71,13 @@ def has_service_files(cluster: Cluster) -> bool:
 
 
 def on_each(endpoints: Sequence[Running], act: Callable[[Running], T]) -> list[T]:
-    """Act on all at once."""
+    """Call `act` for all endpoints in parallel, and return the results in order."""
     with ThreadPoolExecutor(len(endpoints) or 1, thread_name_prefix="endpoint") as pool:
         return [*pool.map(act, endpoints)]
 
 
 def tell(cluster: Cluster, *arguments: str, for_reads: bool = False) -> None:
-    """Run a command in each. A failure only costs its clients an error."""
+    """Run a command of the endpoint's script in each running endpoint. A failure only costs its clients an error."""
 
     def run(endpoint: Running) -> None:
         try:

@@ -79,7 +79,7 @@ class Salvage:
 
 
 def ignore_event(event: str, node: str) -> None:
-    """The default event callback."""
+    """Do nothing with an event; the default callback."""
 
 
 class Move(Protocol[Plan_co, Result_co]):
@@ -106,10 +106,10 @@ class Engine(Protocol):
     """Runs the nodes as one cluster with one primary, and changes their roles."""
 
     def services(self) -> Mapping[str, Service]:
-        """One service for each node."""
+        """Return the service definitions of the nodes, by name."""
 
     def peer_endpoints(self) -> Mapping[str, Endpoint]:
-        """The address at which peers reach each node, and the source cluster of a `haop move`."""
+        """Return the address at which peers reach each node, and the source cluster of a `haop move`."""
 
     def observe(self, silent: frozenset[str] = frozenset()) -> ClusterStatus:
         """Query all nodes at once, except `silent` ones, which are known not to answer."""
@@ -122,7 +122,7 @@ class Engine(Protocol):
         """
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
-        """Findings about the engine itself, in addition to those about the PostgreSQL servers."""
+        """Return findings about the engine itself, in addition to those about the PostgreSQL servers."""
 
     def cluster_lock(self, command: str) -> AbstractContextManager[None]:
         """Exclude haop commands on other machines from changing the cluster while the context is open.
@@ -151,7 +151,9 @@ class Engine(Protocol):
         """
 
     def plan_host_changes(self) -> Move[Sequence[str], None] | None:
-        """The steps that changed hosts need before they get new files; the plan lists those that interrupt clients.
+        """Return the steps that changed hosts need before they get new files.
+
+        The plan lists those that interrupt clients.
 
         None if the engine runs on one machine.
         """
@@ -163,7 +165,7 @@ class Engine(Protocol):
         """Stop a node cleanly. To stop all nodes, stop the primary first."""
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
-        """Everything that needs a restart; `outdated` services run with an older definition."""
+        """Return the settings and services that need a restart; `outdated` services run with an older definition."""
 
     def restart(
         self,
@@ -186,7 +188,7 @@ class Engine(Protocol):
         """Make a node a standby of the primary. The result says how."""
 
     def rebuild(self, node: str) -> Move[str, str]:
-        """Replace the data of a node by a clone of the primary. The result is like that of `rejoin`."""
+        """Replace the data of a node by a clone of the primary. The result says how it became a standby."""
 
     def await_streaming(self, nodes: frozenset[str], deadline: float) -> ClusterStatus:
         """Wait until these nodes stream from the primary; with durability sync, also until they are synchronous.
@@ -196,7 +198,7 @@ class Engine(Protocol):
         """
 
     def role_on_disk(self, node: str) -> Role | None:
-        """The role in which a node would start with its data, whether or not it is running; None: it has no data."""
+        """Return the role in which a running or stopped node would start with its data; None if it has no data."""
 
     @property
     def guard_operations(self) -> "GuardOperations | None":
@@ -229,7 +231,7 @@ class Restorable(Protocol):
         """
 
     def has_lost(self, node: str) -> bool:
-        """Whether a node whose state is unknown takes no part in the cluster, so that a restore can do without it."""
+        """Return whether a node of unknown state takes no part in the cluster, so a restore can do without it."""
 
 
 @runtime_checkable
@@ -238,10 +240,12 @@ class Upgradable(Protocol):
 
     @property
     def image(self) -> str | None:
-        """The image that it builds for the nodes."""
+        """The name of the image that the engine builds for the nodes."""
 
     def prepare_upgrade(self, progress: Progress) -> None:
-        """Build that image where it is missing. The cluster may run another version, and does not change.
+        """Build the nodes' image for the new version where it is missing.
+
+        The cluster may run another version, and does not change.
 
         Raises:
             Refused: the engine would not start a node.
@@ -251,7 +255,7 @@ class Upgradable(Protocol):
         """Refuse the commands of other operators' machines, until `converge` has found a primary."""
 
     def keep_primary(self, node: str) -> None:
-        """Promote no other node, until the next `converge`.
+        """Prevent the promotion of any standby until the cluster is next brought up.
 
         Raises:
             HaopError: that cannot be ensured, or the node is not the primary.
@@ -289,7 +293,7 @@ class GuardOperations(Protocol):
         """
 
     def highest_timeline(self) -> int:
-        """The highest timeline that any node has begun."""
+        """Return the highest timeline that any node has begun."""
 
     def adopt_configuration(self) -> None:
         """Set the passwords, and reload the settings, that `docker compose up` has applied."""
@@ -298,7 +302,7 @@ class GuardOperations(Protocol):
         """Keep a spare session on a failover candidate; close the session if the node is not a candidate."""
 
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> DiskState:
-        """Read the files of a node.
+        """Return a node's role and replication state according to its data directory.
 
         Args:
             node: the node's name.
@@ -309,7 +313,9 @@ class GuardOperations(Protocol):
     def fail_over(
         self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
     ) -> "Promotion":
-        """Fence, salvage, promote. Unless `certain`, promote only a standby that has all acknowledged writes.
+        """Fence the failed primary, salvage its WAL, and promote a standby.
+
+        Unless `certain`, promote only a standby that has all acknowledged writes.
 
         `flushed` is the primary, its timeline and the end of its WAL, as last seen.
         """
@@ -335,7 +341,7 @@ class GuardOperations(Protocol):
         """
 
     def system_identifier(self, node: str) -> str:
-        """The system identifier in the data of a node; "" if it cannot be read."""
+        """Return the system identifier in the data of a node; "" if it cannot be read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,7 +372,7 @@ class Promotion:
     candidates: Mapping[str, str] = field(default_factory=dict)  # what each node has; read only if writes may be lost
 
     def __str__(self) -> str:
-        """What was done, for the audit trail."""
+        """Return what was done, for the audit trail."""
         if self.reinstated:
             return f"{self.node} is primary again{'' if self.confirmed else '; the writes of later primaries are lost'}"
         before = f"fenced {', '.join(self.fence)}; " if self.fence else ""
@@ -380,7 +386,7 @@ class Promotion:
 
     @property
     def loss(self) -> str:
-        """A phrase that completes "Lost: "."""
+        """The writes that the promotion loses, as a phrase that completes "Lost: "."""
         if self.reinstated:
             return (
                 f"nothing; {self.node} was the last primary"
@@ -455,7 +461,7 @@ class Replaceable(Protocol):
         """
 
     def unsealable_reason(self) -> str | None:
-        """Why `seal` would fail at the moment; None if it would succeed."""
+        """Return why the nodes cannot be barred from becoming primary at the moment; None if they can."""
 
     def take_over(self, last: Lsn, progress: Progress) -> None:
         """Promote a node that has the WAL record at `last`, unless a node is already promoted.
@@ -470,14 +476,14 @@ class Following(Replaceable, Protocol):
     """An engine whose first node can be a lasting standby of a cluster on another machine (`haop follow`)."""
 
     def start_follower(self, cloning: WorkProbe, *, rebuild: bool = False) -> None:
-        """Start, clone or rewind that node; `cloning` is the progress of its base backup.
+        """Start, clone or rewind the follower's node; `cloning` is the progress of its base backup.
 
         Raises:
             HaopError: it did not start; after a rebuild it has its old data again.
         """
 
     def promote_follower(self, *, is_lossless: bool) -> None:
-        """Make that node the primary, unless it is. `is_lossless`: it has the other cluster's last record."""
+        """Make the follower's node the primary, unless it is. `is_lossless`: it has the other cluster's last record."""
 
     def reinstate_primary(self, former: str) -> None:
         """Start the last primary again, after `former` was fenced for a hand-over."""

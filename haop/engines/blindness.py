@@ -13,7 +13,7 @@ from haop.runtimes.base import Runtime
 def observe(
     observe_once: Callable[[], ClusterStatus], runtime: Runtime, role_on_disk: Callable[[str], Role | None]
 ) -> ClusterStatus:
-    """The status, in which such nodes have the kind `NoAnswer.BLOCKED`."""
+    """Return the cluster's status, in which working nodes that only haop cannot reach are `NoAnswer.BLOCKED`."""
     status = observe_once()
     working = {node.name for node in status.nodes if _is_silent(node) and _works(runtime, node, status)}
     if not working:

@@ -50,7 +50,9 @@ class DiscardedWal:
 
 
 def collect(project: Project, store: Store) -> str:
-    """Collect from all nodes. Returns a message suffix: "; " and what was kept where; "" if there was nothing.
+    """Move the discarded WAL of all nodes into `.haop/salvage/`.
+
+    Returns a message suffix: "; " and what was kept where; "" if there was nothing.
 
     WAL that cannot be collected stays next to the data directory; the next `up` or `rejoin` tries again.
     """
@@ -68,7 +70,7 @@ def collect(project: Project, store: Store) -> str:
 
 
 def collect_in_step(project: Project, store: Store, progress: Progress) -> str:
-    """Like `collect`, and show the result as a step if there was any WAL."""
+    """Move the discarded WAL of all nodes into `.haop/salvage/`; show the summary as a step, and return it."""
     if summary := collect(project, store):
         with progress.step(summary.removeprefix("; ")):
             pass
@@ -77,7 +79,10 @@ def collect_in_step(project: Project, store: Store, progress: Progress) -> str:
 
 @contextmanager
 def _exclusive(project: Project) -> Iterator[None]:
-    """A lock: a command and the guard may collect at the same time, and would delete each other's partial copies."""
+    """Hold the lock for collecting WAL.
+
+    A command and the guard may collect at the same time, and would delete each other's partial copies.
+    """
     lock = SALVAGE_LOCK.path(project)
     with ExitStack() as opened:
         wait_until(

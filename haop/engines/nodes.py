@@ -43,7 +43,7 @@ class Nodes:
         self.sessions = accounts.sessions
 
     def peer_endpoints(self) -> Mapping[str, Endpoint]:
-        """The address at which peers reach each node, and the source cluster of a `haop move`."""
+        """Return the address at which peers reach each node, and the source cluster of a `haop move`."""
         source = moved.source(self.project)
         own = {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}
         return {**own, moved.SOURCE_NODE: source} if source else own
@@ -53,7 +53,10 @@ class Nodes:
         return observe_cluster(self.spec, self.runtime, self._query_server, self.role_on_disk, silent)
 
     def connected(self, name: str) -> AbstractContextManager[BoundedConnection]:
-        """A superuser session on a node. The caller must not change session settings: see `Sessions`."""
+        """Open a superuser session on a node, as a context.
+
+        The caller must not change session settings: see `Sessions`.
+        """
         return self.sessions.connected(self.runtime.endpoint(name), self.accounts.admin)
 
     def _query_server(self, name: str) -> Server:
@@ -61,7 +64,7 @@ class Nodes:
             return observe.server_state(session)
 
     def work(self, *names: str) -> list[Work]:
-        """The progress of these nodes on their way to stream, or to accept writes."""
+        """Return the progress of these nodes on their way to stream, or to accept writes."""
         status = self.observe()
         found = {each.task: each for each in work.of_starting(self.runtime, status, names)}
         if status.primary and (silent := [name for name in names if isinstance(status.node(name), Unreachable)]):
@@ -73,7 +76,10 @@ class Nodes:
         return self.work(*(node.name for node in self.spec.nodes))
 
     def _work_for_clones(self, primary: str, names: Iterable[str]) -> Iterator[Work]:
-        """Only the primary knows the size of a clone, and that it waits for a checkpoint."""
+        """Yield the progress of the clones of these nodes.
+
+        Only the primary knows the size of a clone, and that it waits for a checkpoint.
+        """
         with self.connected(primary) as session:
             for name in names:
                 if backup := replication.base_backup(session, name):
@@ -83,7 +89,10 @@ class Nodes:
         yield from self.runtime.work(primary) if awaits_checkpoint else ()
 
     def role_on_disk(self, name: str) -> Role | None:
-        """The role in which a node would start with its data; None if it has no data, or the role is unknown here."""
+        """Return the role in which a node would start with its data.
+
+        Returns None if it has no data, or the role is unknown here.
+        """
         return None
 
 
@@ -115,7 +124,10 @@ def observe_cluster(
 
 
 def observe_after_stall(observe_once: Callable[[], ClusterStatus]) -> ClusterStatus:
-    """For a command that is halfway: a primary that misses one probe, as on a busy machine, must not end it."""
+    """Return the cluster's status, and retry for a while if there is no primary and a node is silent.
+
+    A primary that misses one probe, as on a busy machine, must not end a command that is halfway.
+    """
     deadline = SYSTEM_CLOCK.monotonic() + STALL_SECONDS
     while True:
         status = observe_once()
@@ -169,7 +181,7 @@ def _node(
 
 
 def _unavailable_reason(service: ServiceState) -> str | None:
-    """Why the server of a service in this state cannot answer; None if it should answer."""
+    """Return why the server of a service in this state cannot answer; None if it should answer."""
     match service.state:
         case State.ABSENT:
             return "no data yet"
@@ -241,14 +253,14 @@ def await_final_record(nodes: Nodes, last: Lsn) -> None:
 
 
 def have_started(nodes: Nodes, names: Iterable[str]) -> bool:
-    """Whether each of these nodes answers, or has exited."""
+    """Return whether each of these nodes answers, or has exited."""
     observed = nodes.observe()
     found = [observed.node(name) for name in names]
     return all(isinstance(node, Reachable) or node.service.state in _EXITED for node in found)
 
 
 def choose(status: ClusterStatus, to: str | None, ready: Collection[str] = ()) -> Switch:
-    """The primary, and the standby to promote: `to`, or the one that has replayed the most WAL.
+    """Return the primary, and the standby to promote: `to`, or the one that has replayed the most WAL.
 
     A standby that is not among the `ready` ones, or is delayed, is chosen only if there is no other.
 

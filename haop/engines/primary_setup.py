@@ -24,7 +24,7 @@ _RELOAD_SECONDS = 5.0
 
 @contextmanager
 def maintenance_session(nodes: Nodes, primary: str) -> Iterator[BoundedConnection]:
-    """A session in haop's own database, which is created if it is missing. Its commits wait for no standby."""
+    """Open a session in haop's own database, which is created if it is missing. Its commits wait for no standby."""
     with connect_to_primary(nodes, primary) as connection:
         connection.execute("SET synchronous_commit = local")
         roles.ensure_maintenance_database(connection)
@@ -92,7 +92,7 @@ def make_database(nodes: Nodes) -> None:
 
 
 def primary_of(nodes: Nodes) -> str:
-    """The name of the current primary.
+    """Return the name of the current primary.
 
     Raises:
         NoPrimary: there is none, or more than one.
@@ -104,7 +104,7 @@ def primary_of(nodes: Nodes) -> str:
 
 
 def connect_to_primary(nodes: Nodes, primary: str) -> AbstractContextManager[BoundedConnection]:
-    """A connection to the primary, with a timeout of a minute."""
+    """Return a connection to the primary, with a timeout of a minute."""
     return nodes.sessions.borrowed(nodes.runtime.endpoint(primary), nodes.accounts.admin, answer_seconds=60)
 
 
@@ -128,7 +128,7 @@ def restore_access(nodes: Nodes) -> bool:
 
 
 def _set_password(nodes: Nodes, node: Unreachable, login: Login, known: Sequence[str] = ()) -> bool:
-    """False if the node rejects the login, or is a standby."""
+    """Set the superuser's password of `.env` on a node; return False if it rejects the login, or is a standby."""
     wanted = nodes.secrets.admin_password
     with suppress(ConnectionFailed), connected(node.endpoint, login) as connection:
         if not replication.in_recovery(connection):
@@ -153,7 +153,7 @@ def _reset_password(nodes: Nodes, refusing: Sequence[Unreachable]) -> bool:
 
 @contextmanager
 def certified_login(project: Project, runtime: Runtime, admin: Login) -> Iterator[Login | None]:
-    """A login by certificate, which needs access to the nodes' files and the key of their authority; else None."""
+    """Yield a temporary superuser login by certificate; None without the nodes' files or their authority's key."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     tls = project.authority
@@ -171,7 +171,7 @@ def certified_login(project: Project, runtime: Runtime, admin: Login) -> Iterato
 
 
 def previous_password(nodes: Nodes, node: Unreachable) -> str | None:
-    """The previous superuser password that a node accepts; None if it accepts none of the recorded ones."""
+    """Return the previous superuser password that a node accepts; None if it accepts none of the recorded ones."""
     for password in _known_passwords(nodes.project):
         with suppress(ConnectionFailed), connected(node.endpoint, replace(nodes.accounts.admin, password=password)):
             return password
@@ -184,7 +184,7 @@ def remember(project: Project, secrets: Secrets) -> None:
 
 
 def _known_passwords(project: Project) -> tuple[str, ...]:
-    """The superuser's last valid password; during a change, preceded by the new one."""
+    """Return the superuser's last valid password; during a change, preceded by the new one."""
     text = SUPERUSER_PASSWORDS.read(project)
     return () if text is None else tuple(text.split("\n"))
 

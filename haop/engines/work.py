@@ -20,7 +20,7 @@ _QUICK_CHECKPOINT_SECONDS, _MOST_CHECKPOINTS = 1.0, 3
 
 
 def of_starting(runtime: Runtime, status: ClusterStatus, names: Iterable[str]) -> Iterator[Work]:
-    """The work of those of these nodes that neither accept writes nor stream yet.
+    """Yield the progress of each named node that neither accepts writes nor streams yet.
 
     A server that is up, but out of haop's reach, has work for ever; so has a standby of such a primary.
     """
@@ -34,7 +34,10 @@ def of_starting(runtime: Runtime, status: ClusterStatus, names: Iterable[str]) -
 
 
 def of_lagging(status: ClusterStatus, names: Iterable[str]) -> Iterator[Work]:
-    """Only a lag that shrinks is progress: a standby may replay for ever, and never catch up with a busy primary."""
+    """Yield the lag of each named standby as its progress.
+
+    Only a lag that shrinks is progress: a standby may replay for ever, and never catch up with a busy primary.
+    """
     for node in map(status.node, names):
         if isinstance(node, Reachable) and (lag := status.lag_bytes(node)):
             yield Work(f"lag of {node.name}", -lag, size(lag))

@@ -320,9 +320,9 @@ class Runtime(Protocol):
         """
         return False
 
-    def reverse_tunnel(self, place: Endpoint) -> AbstractContextManager[Endpoint]:
+    def reverse_tunnel(self, server: Endpoint) -> AbstractContextManager[Endpoint]:
         """Expose a server of this machine to the nodes while the context is open; yields the address that they use."""
-        return nullcontext(place)
+        return nullcontext(server)
 
     def psql(self) -> Path | None:
         """Return the psql on this machine that fits the servers best; None if there is none."""
@@ -380,7 +380,7 @@ class AdoptedEndpoints(Protocol):
     def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
         """Return a function that runs the service's script, for each machine on which the adopted service runs."""
 
-    def address(self, place: str) -> str:
+    def address(self, machine: str) -> str:
         """Return the address of the adopted service's container on a machine."""
 
 

@@ -29,7 +29,7 @@ SEAL_PREFIX = "include 'FENCED by haop"
 
 
 def parse(text: str) -> str:
-    """The marker's text if it is valid, else "unknown": the servers' user can write anything into the file.
+    """Return the marker's text if it is valid, else "unknown": the servers' user can write anything into the file.
 
     >>> parse("rebuild fenced"), parse("fenced; rm -rf /"), parse("")
     ('rebuild fenced', 'unknown', 'unknown')
@@ -38,7 +38,7 @@ def parse(text: str) -> str:
 
 
 def is_rebuild(marker: str) -> bool:
-    """Whether a clone is to replace the data.
+    """Return whether a clone is to replace the data.
 
     >>> is_rebuild("rebuild"), is_rebuild("rebuild fenced"), is_rebuild("fenced")
     (True, True, False)
@@ -47,17 +47,17 @@ def is_rebuild(marker: str) -> bool:
 
 
 def blocks_primary(marker: str) -> bool:
-    """Whether a node with this marker must not start as the primary; also true of an unknown text."""
+    """Return whether a node with this marker must not start as the primary; also true of an unknown text."""
     return marker not in {REINSTATE, RESTORED}
 
 
 def is_rejoining(marker: str) -> bool:
-    """Whether a running node with this marker is about to become a standby and must not be stopped."""
+    """Return whether a running node with this marker is about to become a standby and must not be stopped."""
     return marker in {REJOIN, REWINDING} or is_rebuild(marker)
 
 
 def needs_rebuild(marker: str) -> bool:
-    """Whether only a rebuild can make the node a standby.
+    """Return whether only a rebuild can make the node a standby.
 
     >>> needs_rebuild("rewinding"), needs_rebuild("stranded"), needs_rebuild("fenced"), needs_rebuild("rebuild")
     (True, True, False, False)
@@ -66,7 +66,7 @@ def needs_rebuild(marker: str) -> bool:
 
 
 def requires_seal(marker: str, is_running: Callable[[], bool]) -> bool:
-    """Whether no server may run on the data: haop seals them and kills any server that runs there.
+    """Return whether no server may run on the data: haop seals them and kills any server that runs there.
 
     Args:
         marker: the text of the marker.
@@ -81,7 +81,7 @@ def requires_seal(marker: str, is_running: Callable[[], bool]) -> bool:
 
 
 def fenced(marker: str, *, damaged: bool = False) -> str:
-    """The marker after a fence; the marks of an interrupted rewind and of a rebuild are kept.
+    """Return the marker after a fence; the marks of an interrupted rewind and of a rebuild are kept.
 
     >>> fenced(""), fenced("fenced", damaged=True), fenced("rewinding"), fenced("rebuild rewinding")
     ('fenced', 'damaged', 'rewinding', 'rebuild rewinding')
@@ -92,7 +92,7 @@ def fenced(marker: str, *, damaged: bool = False) -> str:
 
 
 def readmitted(name: str, marker: str, *, rebuild: bool = False) -> str:
-    """The marker that allows a node to start again, but only as a standby.
+    """Return the marker that allows a node to start again, but only as a standby.
 
     >>> readmitted("db1", "fenced"), readmitted("db1", "fenced", rebuild=True), readmitted("db1", "", rebuild=True)
     ('rejoin', 'rebuild fenced', 'rebuild')
@@ -116,7 +116,7 @@ def readmitted(name: str, marker: str, *, rebuild: bool = False) -> str:
 
 
 def reinstated(name: str, marker: str) -> str:
-    """The marker that allows a fenced node to start again in its former role.
+    """Return the marker that allows a fenced node to start again in its former role.
 
     >>> reinstated("db1", "fenced")
     'reinstate'
@@ -139,7 +139,7 @@ def _require_usable(name: str, marker: str) -> None:
 
 
 def before_rebuild(marker: str) -> str:
-    """The marker from before a rebuild; "" if there was none.
+    """Return the marker from before a rebuild; "" if there was none.
 
     >>> before_rebuild("rebuild rewinding"), before_rebuild("rebuild"), before_rebuild("fenced")
     ('rewinding', '', 'fenced')
@@ -148,7 +148,7 @@ def before_rebuild(marker: str) -> str:
 
 
 def line(name: str) -> str:
-    """The line with which PostgreSQL refuses to start.
+    """Return the line for `postgresql.auto.conf` with which PostgreSQL refuses to start on fenced data.
 
     >>> print(line("db1"), end="")
     include 'FENCED by haop: another node may be primary; see FENCED.txt, or make it a standby: haop rejoin db1'
@@ -158,7 +158,7 @@ def line(name: str) -> str:
 
 
 def note(name: str, marker: str) -> str:
-    """The text of `FENCED.txt` in the data directory.
+    """Return the text of `FENCED.txt` in the data directory.
 
     Args:
         name: the node.

@@ -32,7 +32,7 @@ def collect(folder: Path, into: Path, owner: RunAs) -> Sequence[str]:
 
 
 def _is_wal(file: Path) -> bool:
-    """Whether a file can be a segment, by its size."""
+    """Return whether a file can be a segment, by its size."""
     return file.is_file() and file.stat().st_size <= _LARGEST_SEGMENT
 
 

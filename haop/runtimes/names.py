@@ -6,12 +6,15 @@ from haop.model.config.spec import ClusterSpec
 
 
 def service_of(name: str) -> str:
-    """The service without its host: an orphan is named `SERVICE@ADDRESS` if another service has its name."""
+    """Return the service without its host: an orphan is named `SERVICE@ADDRESS` if another service has its name."""
     return name.partition("@")[0]
 
 
 def is_node(spec: ClusterSpec, name: str) -> bool:
-    """Whether a service or an orphan is a PostgreSQL node. A name that no other kind of service has is a node's."""
+    """Return whether a service or an orphan is a PostgreSQL node.
+
+    A name that no other kind of service has is a node's.
+    """
     service = service_of(name)
     if any(node.name == service for node in spec.nodes):
         return True

@@ -46,7 +46,7 @@ class Process:
 
 
 def parse(listing: str) -> list[Process]:
-    """The processes in the output of `LIST_PROCESSES`."""
+    """Return the processes in the output of `LIST_PROCESSES`."""
     found: dict[str, dict[str, str]] = {}
     for pid, counter, file, value in _LINE.findall(listing):
         found.setdefault(pid, {}).setdefault(counter or file, value)
@@ -62,7 +62,7 @@ def parse(listing: str) -> list[Process]:
 
 
 def of_processes(name: str, processes: Iterable[Process], kernel: str) -> list[Work]:
-    """The work of a node, from its processes and the text of /proc/meminfo and /proc/vmstat."""
+    """Return the work of a node, from its processes and the text of /proc/meminfo and /proc/vmstat."""
     processes = list(processes)
     return [*_of_programs(name, processes), *_of_server(name, processes), *_of_flush(name, processes, kernel)]
 
@@ -86,7 +86,10 @@ def _of_server(name: str, processes: list[Process]) -> Iterator[Work]:
 
 
 def _of_flush(name: str, processes: list[Process], kernel: str) -> Iterator[Work]:
-    """No counter of a process moves while it flushes, so those of the machine stand in."""
+    """Yield the progress of a node's flush to disk.
+
+    No counter of a process moves while it flushes, so those of the machine stand in.
+    """
     waits = any(each.waits_for_disk and _FLUSHING.match(each.title) for each in processes)
     if waits and (written := _PAGES_WRITTEN.search(kernel)):
         unflushed = 1024 * sum(map(int, _UNFLUSHED.findall(kernel)))

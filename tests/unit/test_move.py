@@ -97,7 +97,7 @@ def test_a_moved_service_is_missed_only_if_no_node_has_its_session(containers, s
         connected=connected,
     )
     status = SimpleNamespace(reachable=[SimpleNamespace(name=name) for name in ("db3", "db4")])
-    assert [each.message for each in findings._without_guest(cluster, status)] == messages
+    assert [each.message for each in findings._adopted_service_down(cluster, status)] == messages
 
 
 def test_document_has_the_public_keys():

@@ -129,7 +129,7 @@ class PatroniNodes(Nodes):
         return self.runtime
 
     def services(self, *, new: bool = False) -> Mapping[str, Service]:
-        """The etcd members, then the nodes; with `new`, configured to bootstrap a database."""
+        """Return the definitions of the etcd members and nodes; with `new`, configured to bootstrap a database."""
         from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
         tls = self.project.tls
@@ -138,23 +138,26 @@ class PatroniNodes(Nodes):
         return services.services(self.spec, self.secrets, tls, moved.source(self.project), new=new)
 
     def voters(self) -> list[Endpoint]:
-        """The client addresses of the etcd members, in the order of haop.toml."""
+        """Return the client addresses of the etcd members, in the order of haop.toml."""
         hosts = self.spec.hosts
         return [Endpoint(hosts.host(voter).address, hosts.etcd_port) for voter in hosts.voters]
 
     def key(self, name: str = "") -> str:
-        """The full name of a key under this cluster's prefix in etcd."""
+        """Return the full name of a key under this cluster's prefix in etcd."""
         return f"/haop/{self.spec.name}/{name}"
 
     def role_on_disk(self, name: str) -> Role | None:
-        """Primary if the node's Patroni reports that, which needs no password; else None: only the quorum knows."""
+        """Return the role primary if the node's Patroni reports it, which needs no password.
+
+        Otherwise return None: only the quorum knows.
+        """
         with suppress(ConnectionFailed):
             if any(node.name == name for node in self.spec.nodes) and self.call_api(name, "/primary").accepted:
                 return Role.PRIMARY
         return None
 
     def shared_lock(self, command: str) -> SharedLock:
-        """The lock in etcd, for one command."""
+        """Return the lock in etcd, for one command."""
         record = {
             "command": command,
             "actor": actor(),
@@ -165,7 +168,7 @@ class PatroniNodes(Nodes):
         return SharedLock(self.voters(), self.project.tls, self.key("command"), record)
 
     def _folder_id(self) -> str:
-        """An identifier of this project folder on this machine, unique until the next boot."""
+        """Return an identifier of this project folder on this machine, unique until the next boot."""
         folder, booted = self.project.root.stat(), Path("/proc/sys/kernel/random/boot_id")
         return f"{booted.read_text().strip() if booted.exists() else platform.node()}:{folder.st_dev}:{folder.st_ino}"
 
@@ -179,7 +182,9 @@ class PatroniNodes(Nodes):
         return https.request(address, self.project.tls, path, method=method, **more)
 
     def request(self, node: str, path: str, document: Mapping[str, Any] | None = None, method: str = "POST") -> None:
-        """Request a change. Patroni may accept it before it is done, so the caller must wait for the effect.
+        """Request a change through the REST API of a node's Patroni.
+
+        Patroni may accept it before it is done, so the caller must wait for the effect.
 
         Patroni stops waiting for a slow change, such as a long shutdown checkpoint, but still carries it out.
 
@@ -199,7 +204,7 @@ class PatroniNodes(Nodes):
             raise kind(f"Patroni of {node} refuses: {answer.body}", hint="haop status, then haop logs")
 
     def any_member(self) -> str:
-        """A node whose Patroni answers.
+        """Return a node whose Patroni answers.
 
         Raises:
             ConnectionFailed: no Patroni answers.
@@ -216,7 +221,7 @@ class PatroniNodes(Nodes):
         raise problem
 
     def members(self, node: str) -> Mapping[str, str]:
-        """The role of each member, as the Patroni of that node reads it from etcd.
+        """Return the role of each member, as the Patroni of that node reads it from etcd.
 
         Raises:
             ConnectionFailed: that Patroni does not answer.
@@ -224,7 +229,7 @@ class PatroniNodes(Nodes):
         return {each["name"]: each["role"] for each in self.call_api(node, "/cluster").body["members"]}
 
     def lacks_candidate(self, status: ClusterStatus) -> bool:
-        """Whether Patroni would promote none of the standbys, because etcd does not name it as synchronous yet.
+        """Return whether Patroni would promote none of the standbys, because etcd does not name it as synchronous yet.
 
         `synchronous_standby_names` changes some seconds earlier: in between, writes wait for a standby that could not
         replace the primary.

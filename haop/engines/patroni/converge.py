@@ -102,12 +102,18 @@ class Converging:
         return (*started, *self.start(Kind.SIDECAR))
 
     def _is_needed_tunnel(self, orphan: Orphan) -> bool:
-        """Without `hosts.tunnels` it goes with the first `haop up` after the restart of the endpoints."""
+        """Return whether an orphan is a tunnel that a running endpoint still uses.
+
+        Without `hosts.tunnels` it goes with the first `haop up` after the restart of the endpoints.
+        """
         nodes = self._nodes
         return orphan.service.startswith(TUNNEL) and not nodes.spec.hosts.tunnels and nodes.hosts.has_tunnel_users()
 
     def _require_unpaused(self) -> None:
-        """A paused Patroni neither starts nor promotes a server."""
+        """Refuse if Patroni is paused while a node is stopped or there is no primary.
+
+        A paused Patroni neither starts nor promotes a server.
+        """
         if dynamic_configuration.is_paused(self._nodes):
             observed = self._nodes.observe()
             if not observed.primary or any(_is_stopped(node.service.state) for node in observed.nodes):
@@ -156,7 +162,10 @@ class Converging:
         self._nodes.runtime.start(self._services[name])
 
     def primary(self) -> str | None:
-        """The primary, once it holds the leader key: only then has Patroni bootstrapped a new cluster and its roles."""
+        """Return the primary once it holds the leader key, else None.
+
+        Only then has Patroni bootstrapped a new cluster and its roles.
+        """
         nodes, observed = self._nodes, self._nodes.observe()
         election.require_no_failure(nodes, observed)
         refusing = [node for node in observed.nodes if isinstance(node, Unreachable) and node.refuses]

@@ -10,7 +10,10 @@ from haop.model.hint import Hint
 
 
 def findings(spec: ClusterSpec, keys: EtcdKeys) -> Iterator[Finding]:
-    """A finding for each node with a vote. It is a warning only if the cut is from the current leader."""
+    """Yield a finding for each node whose host `fast_failover` has cut off from a leader.
+
+    It is a warning only if the cut is from the current leader.
+    """
     for node in spec.nodes:
         if vote := keys.document(VOTES + node.name):
             term, host = Term(*vote[0]), spec.host_of(node.name)
@@ -26,7 +29,10 @@ def findings(spec: ClusterSpec, keys: EtcdKeys) -> Iterator[Finding]:
 
 
 def _hint(spec: ClusterSpec, node: str, term: Term, *, is_leader: bool) -> str:
-    """Only the host's watcher can end a cut safely: it withdraws its vote first. `haop up` starts it."""
+    """Return how to end a cut.
+
+    Only the host's watcher can end a cut safely: it withdraws its vote first. `haop up` starts it.
+    """
     host = spec.host_of(node)
     if not spec.hosts.fast_failover:
         return Hint("set fast_failover = true again; haop up; remove it when the cut has ended", "up")

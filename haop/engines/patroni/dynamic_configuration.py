@@ -20,7 +20,7 @@ _CONFIG_SECONDS = 60.0
 
 
 def read(nodes: PatroniNodes) -> dict[str, Any] | None:
-    """The whole configuration; None before the first start.
+    """Return the whole configuration; None before the first start.
 
     Raises:
         ConnectionFailed: etcd has no quorum.
@@ -49,7 +49,7 @@ def require_unsealed(nodes: PatroniNodes) -> None:
 
 
 def is_paused(nodes: PatroniNodes) -> bool:
-    """Whether Patroni is paused; False if etcd has no quorum."""
+    """Return whether Patroni is paused; False if etcd has no quorum."""
     with suppress(ConnectionFailed):
         return bool((read(nodes) or {}).get("pause"))
     return False
@@ -87,7 +87,10 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
 
 
 def _record_start_of_sync(nodes: PatroniNodes) -> None:
-    """For `haop.agent.wal_saver`: a node that is away may have commits of earlier timelines, which did not wait."""
+    """Record in etcd the timeline from which on commits wait for a standby.
+
+    For `haop.agent.wal_saver`: a node that is away may have commits of earlier timelines, which did not wait.
+    """
     for primary in nodes.observe().primaries:
         since = {"system": primary.server.system_identifier, "timeline": primary.server.timeline}
         client.write(nodes.voters(), nodes.project.tls, nodes.key("sync-since"), since)
@@ -106,7 +109,10 @@ def _apply_sync_strict(nodes: PatroniNodes, primary: str) -> None:
 
 
 def _enable_strict(nodes: PatroniNodes, primary: str) -> None:
-    """Patroni replaces an empty setting by "*" when it reloads, once its loop has read the configuration."""
+    """Reload Patroni until the primary requires a synchronous standby.
+
+    Patroni replaces an empty setting by "*" when it reloads, once its loop has read the configuration.
+    """
 
     def waits() -> bool:
         if all(node.server.synchronous_standby_names for node in nodes.observe().primaries):
@@ -125,7 +131,10 @@ def _enable_strict(nodes: PatroniNodes, primary: str) -> None:
 
 
 def _disable_strict(nodes: PatroniNodes, primary: str) -> None:
-    """Quorum mode leaves "*" in place. The other mode removes it, and also promotes only a synchronous standby."""
+    """Make the primary stop requiring a standby, by leaving quorum mode for a moment.
+
+    Quorum mode leaves "*" in place. The other mode removes it, and also promotes only a synchronous standby.
+    """
     nodes.request(primary, "/config", {"synchronous_mode": True}, method="PATCH")
     try:
         wait_until(

@@ -45,7 +45,7 @@ class Election:
         *,
         accept_loss: bool,
     ) -> None:
-        """`primary` returns the node that is primary and holds the leader key."""
+        """Prepare an election; `primary` returns the node that is primary and holds the leader key."""
         self._nodes = nodes
         self._services = services
         self._progress = progress
@@ -103,7 +103,7 @@ class Election:
             raise NoPrimary(f"{name} does not start", hint=f"see why: haop logs --node {name}")
 
     def _has_leader(self) -> bool:
-        """Whether a node that may be running holds the leader key, or is bootstrapping the database."""
+        """Return whether a node that may be running holds the leader key, or is bootstrapping the database."""
         nodes, keys = self._nodes, survey.read(self._nodes)
         names = [node.name for node in nodes.spec.nodes]
         if not keys.leader:
@@ -201,7 +201,7 @@ class Election:
         )
 
     def _has_promoted_by_itself(self) -> bool:
-        """Whether Patroni is just failing over to a standby that is running, as it would without haop."""
+        """Return whether Patroni is just failing over to a standby that is running, as it would without haop."""
         if self._nodes.observe().standbys:
             with suppress(DeadlineExceeded):
                 return wait_until(self._has_leader, deadline=_RACE_SECONDS, pause=0.2, waiting_for="Patroni's failover")
@@ -268,7 +268,7 @@ class Election:
 
 
 def removed_nodes(nodes: PatroniNodes) -> list[str]:
-    """The nodes that haop.toml no longer has, or has on another host."""
+    """Return the nodes that haop.toml no longer has, or has on another host."""
     return [name for name in nodes.runtime.orphans() if is_node(nodes.spec, name)]
 
 

@@ -75,7 +75,7 @@ class PatroniEngine(PatroniNodes):
             self.lock.release()
 
     def pause(self, *, on: bool, seconds: float | None = None) -> None:
-        """Use Patroni's maintenance mode, which is stored in etcd and so applies to every operator."""
+        """Turn Patroni's maintenance mode on or off; it is stored in etcd, and so applies to every operator."""
         if seconds:
             pause_timer.start(self, seconds)
         changes = {"pause": on or None, pause_timer.FLAG: bool(seconds) or None}
@@ -98,11 +98,14 @@ class PatroniEngine(PatroniNodes):
         host_changes.record(self, forget_silent=forget_silent)
 
     def stop(self, node: str) -> None:
-        """Patroni shuts its server down cleanly. No other node is promoted until the next `haop up`."""
+        """Stop a node, whose Patroni shuts the server down cleanly.
+
+        No other node is promoted until the next `haop up`.
+        """
         shutdown.stop(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
-        """Settings that take effect when a server starts."""
+        """Return the settings and services that need a restart."""
         return restart.pending(self, outdated)
 
     def restart(
@@ -122,7 +125,7 @@ class PatroniEngine(PatroniNodes):
         return roles.Switchover(self, to)
 
     def failover(self, to: str | None, *, accept_loss: bool = False) -> Failover:
-        """Only for the failover that Patroni does not do by itself: to a standby that may lack writes."""
+        """Return the failover that Patroni does not do by itself: to a standby that may lack writes."""
         return Failover(self, to, accept_loss=accept_loss)
 
     def rejoin(self, node: str) -> standbys.Rejoin:
@@ -130,19 +133,22 @@ class PatroniEngine(PatroniNodes):
         return standbys.Rejoin(self, node)
 
     def rebuild(self, node: str) -> standbys.Rebuild:
-        """Patroni reinitialises the node from the primary."""
+        """Return the role change in which Patroni reinitialises the node from the primary."""
         return standbys.Rebuild(self, node)
 
     @property
     def guard_operations(self) -> None:
-        """None: the guard must not compete with Patroni's failover."""
+        """The guard's operations: None, because the guard must not compete with Patroni's failover."""
         return None
 
     def has_lost(self, node: str) -> bool:
         return restore.has_lost(self, node)
 
     def activate_restored_data(self, node: str, primary: str) -> tuple[str, str]:
-        """Starts etcd first: it may be down after a total loss."""
+        """Stop all nodes, and switch the cluster to the restored data of `node`.
+
+        Starts etcd first: it may be down after a total loss.
+        """
         converge.Converging(self, self.services(), NO_PROGRESS).start_etcd()
         return restore.activate_restored_data(self, node, primary)
 

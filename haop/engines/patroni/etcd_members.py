@@ -38,7 +38,7 @@ class Member(NamedTuple):
 
     @property
     def joined(self) -> bool:
-        """Whether it has started and is a voting member."""
+        """Whether the member has started, and votes."""
         return self.votes and self.started
 
     @property
@@ -49,7 +49,7 @@ class Member(NamedTuple):
 
 
 def list_members(members: Sequence[Endpoint], tls: Path) -> list[Member]:
-    """All members, according to the first of these endpoints that answers.
+    """Return all members, according to the first of these endpoints that answers.
 
     Raises:
         ConnectionFailed: no member answers.
@@ -58,7 +58,7 @@ def list_members(members: Sequence[Endpoint], tls: Path) -> list[Member]:
 
 
 def list_members_as_peer(member: Endpoint, tls: Path) -> list[Member]:
-    """All members, read from the peer port: a member that has had no quorum since its start answers only there.
+    """Return all members, read from the peer port: a member that has had no quorum since its start answers only there.
 
     Raises:
         ConnectionFailed: the member does not answer.
@@ -139,7 +139,7 @@ def changes(
     silent: Collection[str],
     alive: Collection[Member],
 ) -> list[Member | str]:
-    """The members to remove and the services to add, in order. A new member joins before a healthy one leaves.
+    """Return the members to remove and the services to add, in order. A new member joins before a healthy one leaves.
 
     Args:
         members: the current members of etcd.
@@ -183,7 +183,10 @@ def changes(
 
 
 def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progress) -> tuple[str, ...]:
-    """Carry out `changes`, and delete the containers of former members. Returns the services that have joined."""
+    """Add and remove etcd members to match `haop.toml`, and delete the containers of former members.
+
+    Returns the services that have joined.
+    """
     tls, wanted = nodes.project.tls, urls(nodes)
     members = list_members(nodes.voters(), tls)
     silent = [name for name in wanted if nodes.runtime.state(name).state is State.UNKNOWN]
@@ -210,7 +213,7 @@ def converge(nodes: PatroniNodes, services: Mapping[str, Service], progress: Pro
 
 
 def _exits(nodes: PatroniNodes, name: str) -> bool:
-    """Whether a member keeps exiting, as on the data of a former membership that a late disk has brought back."""
+    """Return whether a member keeps exiting, as on a former membership's data that a late disk has brought back."""
 
     def restarts() -> int:
         found = nodes.hosts.containers(name).inspect(name)
@@ -242,23 +245,23 @@ def _join(nodes: PatroniNodes, service: Service, progress: Progress) -> None:
 
 
 def endpoints(nodes: PatroniNodes) -> Mapping[str, Endpoint]:
-    """The client address of each member of haop.toml, by the name of its service."""
+    """Return the client address of each member of haop.toml, by the name of its service."""
     return {f"{VOTER}{host}": address for host, address in zip(nodes.spec.hosts.voters, nodes.voters(), strict=True)}
 
 
 def urls(nodes: PatroniNodes) -> Mapping[str, str]:
-    """The peer URL of each member of haop.toml, by the name of its service."""
+    """Return the peer URL of each member of haop.toml, by the name of its service."""
     return {name: f"https://{address.host}:{address.port + 1}" for name, address in endpoints(nodes).items()}
 
 
 def has_majority(nodes: PatroniNodes, of: str | None = None) -> bool:
-    """Whether etcd has a leader and accepts writes, according to any member, or to the member `of`."""
+    """Return whether etcd has a leader and accepts writes, according to any member, or to the member `of`."""
     addresses = [endpoints(nodes)[of]] if of else client.silent_last(nodes.voters())
     return any(client.has_quorum(address, nodes.project.tls) for address in addresses)
 
 
 def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
-    """Wait until `has_majority`."""
+    """Wait until etcd has a leader and accepts writes."""
     wait_until(
         lambda: has_majority(nodes, of),
         deadline=_START_SECONDS,
@@ -269,7 +272,7 @@ def await_majority(nodes: PatroniNodes, of: str | None = None) -> None:
 
 
 def has_data(nodes: PatroniNodes, name: str) -> bool:
-    """Whether the volume of a member has etcd data. The member's host must be reachable."""
+    """Return whether the volume of a member has etcd data. The member's host must be reachable."""
     containers = nodes.hosts.containers(name)
     return containers.inspect(name) is not None and containers.files.size(name, _DATA) is not None
 

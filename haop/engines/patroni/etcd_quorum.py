@@ -53,19 +53,19 @@ def start(nodes: PatroniNodes, services: Mapping[str, Service], progress: Progre
 
 
 def _can_form_quorum(nodes: PatroniNodes, lists: Mapping[str, Sequence[Member]], names: Collection[str]) -> bool:
-    """Whether these members, at their addresses in haop.toml, are a majority of any of the member lists."""
+    """Return whether these members, at their addresses in haop.toml, are a majority of any of the member lists."""
     urls = etcd_members.urls(nodes)
     return any(_is_majority({urls[name] for name in names}, members) for members in lists.values())
 
 
 def _is_majority(urls: Collection[str], members: Sequence[Member]) -> bool:
-    """Whether the members at these addresses are a majority."""
+    """Return whether the members at these addresses are a majority."""
     voters = [member for member in members if member.votes]
     return 2 * sum(member.url in urls for member in voters) > len(voters)
 
 
 def _member_lists(nodes: PatroniNodes, names: Collection[str]) -> Mapping[str, Sequence[Member]]:
-    """The member list according to each of these members. A removed member does not answer."""
+    """Return the member list according to each of these members. A removed member does not answer."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     certificates.issue_client(nodes.project.tls, etcd_members.PEER)
@@ -173,7 +173,7 @@ def _bootstrap(
 
 
 def lost_hosts(nodes: PatroniNodes) -> tuple[str, ...]:
-    """The hosts that do not answer, or have no data, if the others are no majority."""
+    """Return the hosts that do not answer, or have no data, if the others are no majority."""
     if etcd_members.has_majority(nodes):
         return ()
     survivors = _survivors(nodes)
@@ -182,7 +182,7 @@ def lost_hosts(nodes: PatroniNodes) -> tuple[str, ...]:
 
 
 def _survivors(nodes: PatroniNodes) -> list[str]:
-    """The members whose hosts answer and that still have their data."""
+    """Return the members whose hosts answer and that still have their data."""
     answering = [name for name in nodes.spec.voters if nodes.runtime.state(name).state is not State.UNKNOWN]
     return [name for name in answering if etcd_members.has_data(nodes, name)]
 

@@ -36,7 +36,7 @@ _NO_MAJORITY = Hint("start one of these hosts; if they are lost for good: haop f
 
 
 def findings(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
-    """Findings about unreachable etcd members, the NOSPACE alarm, a pause, and a leader that is not the primary."""
+    """Yield findings about silent etcd members, the NOSPACE alarm, a pause, and a leader that is not the primary."""
     hosts, tls = nodes.spec.hosts, nodes.project.tls
     if not (tls / "haop.key").exists():  # nothing was started yet
         return
@@ -171,7 +171,7 @@ def _patroni(nodes: PatroniNodes, status: ClusterStatus, primary: str) -> Iterat
 
 
 def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]:
-    """Findings about secrets and members that differ from the project's. They need no primary."""
+    """Yield findings about secrets and members that differ from the project's. They need no primary."""
     if any(isinstance(node, Unreachable) and node.refuses for node in status.nodes):
         with suppress(HostUnreachable):
             if nodes.hosts.has_newer_secrets():
@@ -196,7 +196,10 @@ def differences(nodes: PatroniNodes, status: ClusterStatus) -> Iterator[Finding]
 
 
 def _not_read(part: str, why: str) -> Finding:
-    """Only an info: a failed read endangers no data, and a member that is down has a finding of its own."""
+    """Return the finding that something could not be read.
+
+    Only an info: a failed read endangers no data, and a member that is down has a finding of its own.
+    """
     return replace(not_examined(part, why), severity=Severity.INFO)
 
 
@@ -225,7 +228,7 @@ def _stored_in_etcd(nodes: PatroniNodes, status: ClusterStatus, endpoint: Endpoi
 
 
 def _failed_fences(spec: ClusterSpec, keys: survey.EtcdKeys) -> Iterator[Finding]:
-    """The errors of nftables that the watchers have stored (haop/agent/fast_failover.py)."""
+    """Yield the errors of nftables that the watchers have stored (haop/agent/fast_failover.py)."""
     if not spec.hosts.fast_failover:
         return
     for node in spec.nodes:

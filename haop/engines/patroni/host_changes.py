@@ -40,7 +40,7 @@ class HostChanges:
 
     @cached_property
     def plan(self) -> Sequence[str]:
-        """One line for each step that interrupts clients.
+        """Return one line for each step that interrupts clients.
 
         Raises:
             Refused: a new host does not answer, or the majority or the primary would be at risk.
@@ -139,7 +139,7 @@ class HostChanges:
                 raise Refused(problem, hint=f"{hint}; or open that port in its firewall") from None
 
     def _leaving(self) -> Sequence[str]:
-        """The running members of etcd that leave or move, if the others keep a majority."""
+        """Return the running members of etcd that leave or move, if the others keep a majority."""
         nodes, urls = self._nodes, etcd_members.urls(self._nodes)
         running = {name: settings for name in urls if (settings := self._settings(name, etcd_members.SETTINGS))}
         staying = [name for name, settings in running.items() if settings["initial-advertise-peer-urls"] == urls[name]]
@@ -164,7 +164,7 @@ class HostChanges:
         return leaving
 
     def _settings(self, service: str, file: PurePosixPath) -> Mapping[str, Any] | None:
-        """The settings of a service that is running, or that Docker keeps restarting."""
+        """Return the settings of a service that is running, or that Docker keeps restarting."""
         with suppress(HostUnreachable):
             containers = self._nodes.hosts.containers(service)
             found = containers.inspect(service)

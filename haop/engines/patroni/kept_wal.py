@@ -10,14 +10,17 @@ from haop.runtimes import kept_wal
 
 
 class KeptOnHosts:
-    """Implements `discarded_wal.Store`."""
+    """The discarded WAL in the nodes' volumes on their hosts, as a `discarded_wal.Store`."""
 
     def __init__(self, nodes: PatroniNodes) -> None:
         self._runtime = nodes.hosts
         self._folder = PurePosixPath(f"{layout(nodes.spec.postgres).data}.{kept_wal.FOLDER}")
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
-        """Nothing from a host that does not answer, which `haop status` reports; nor without a container."""
+        """Copy a node's kept WAL into a folder, and return the names.
+
+        Nothing from a host that does not answer, which `haop status` reports; nor without a container.
+        """
         containers = self._runtime.containers(name)
         try:
             if not containers.inspect(name):

@@ -12,7 +12,10 @@ _KEY = "patroni.maximum_lag_on_failover"
 
 
 def findings(status: ClusterStatus, keys: EtcdKeys) -> Iterator[Finding]:
-    """By the limit that Patroni has, which may not be that of haop.toml yet."""
+    """Yield findings about standbys that lag too much for Patroni to promote them.
+
+    The limit is the one that Patroni has, which may not be that of haop.toml yet.
+    """
     config = keys.document("config") or {}
     limit = config.get("maximum_lag_on_failover")
     if not isinstance(limit, int) or config.get("standby_cluster") or not status.standbys:
@@ -51,6 +54,9 @@ def findings(status: ClusterStatus, keys: EtcdKeys) -> Iterator[Finding]:
 
 
 def _received(status: ClusterStatus, standby: Reachable) -> int:
-    """The primary's own figure counts, too: the standby may have been asked a moment earlier."""
+    """Return the WAL position up to which a standby has received.
+
+    The primary's own figure counts, too: the standby may have been asked a moment earlier.
+    """
     sender = status.sender(standby.name)
     return max(standby.server.wal_end.position, sender.flush_lsn.position if sender and sender.flush_lsn else 0)

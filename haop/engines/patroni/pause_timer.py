@@ -17,7 +17,7 @@ _LONGEST_SECONDS = 365 * 24 * 3600
 
 
 def start(nodes: PatroniNodes, seconds: float) -> None:
-    """Start the timer, in place of an earlier one.
+    """Start the timer in etcd that ends Patroni's pause, in place of an earlier one.
 
     Raises:
         Refused: the time is too long, or no watcher would end the pause.

@@ -26,14 +26,16 @@ _DELETE = 'while sleep 3; do echo .; done & rm -rf "$PGDATA.old"; kill "$!"'
 
 
 def has_lost(nodes: PatroniNodes, node: str) -> bool:
-    """Implements `Restorable`: its host does not answer, nor does its server, and its key in etcd has expired."""
+    """Return whether a node is lost: neither its host nor its server answers, and its key in etcd has expired."""
     if nodes.runtime.state(node).state is not State.UNKNOWN:
         return False
     return node not in {*survey.read(nodes).members, *(each.name for each in nodes.observe().reachable)}
 
 
 def activate_restored_data(nodes: PatroniNodes, node: str, primary: str) -> tuple[str, str]:
-    """Implements `Restorable`; needs etcd quorum. The data of the standbys are deleted, and cloned again later.
+    """Switch the cluster to the restored data of `node`; return the node and folder that keep the old data.
+
+    Needs etcd quorum. The data of the standbys are deleted, and cloned again later.
 
     Raises:
         HaopError: a node may still be running; `haop up` resumes from there.
@@ -87,7 +89,7 @@ def complete(nodes: PatroniNodes) -> None:
 
 
 def _record_settings(nodes: PatroniNodes) -> str:
-    """A shell command that replaces the recovery's limits in the control file with the cluster's.
+    """Return a shell command that replaces the recovery's limits in the control file with the cluster's.
 
     Patroni starts every server with at least the limits of its control file, and would have to restart them all.
     """

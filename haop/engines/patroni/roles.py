@@ -53,7 +53,9 @@ class Switchover:
 
 
 def request_switchover(nodes: PatroniNodes, plan: Switch) -> None:
-    """Patroni gives the candidate's API two seconds, and refuses if that is slow once. So ask again for a while.
+    """Ask Patroni for a switchover, and retry while it finds no candidate.
+
+    Patroni gives the candidate's API two seconds, and refuses if that is slow once.
 
     Raises:
         HaopError: Patroni refuses, with its reason.
@@ -117,7 +119,7 @@ def _await_candidate(nodes: PatroniNodes, to: str | None) -> Switch:
 
 
 def ready(status: ClusterStatus, members: Iterable[Mapping[str, Any]], *, sync: bool) -> set[str]:
-    """The standbys that stream and that Patroni would promote; `members` are those of its answer to `/cluster`."""
+    """Return the standbys that stream and that Patroni would promote; `members` come from its `/cluster`."""
     roles = {"sync_standby", "quorum_standby"} if sync else {"replica"}
     accepted = {
         each["name"] for each in members if each["role"] in roles and not each.get("tags", {}).get("nofailover")
@@ -126,7 +128,7 @@ def ready(status: ClusterStatus, members: Iterable[Mapping[str, Any]], *, sync: 
 
 
 def is_worth_waiting(status: ClusterStatus, found: set[str], to: str | None) -> bool:
-    """Whether a running standby may stream soon, or the wanted standby streams but is not ready yet."""
+    """Return whether a running standby may stream soon, or the wanted standby streams but is not ready yet."""
     if not status.primary or to == status.primary.name:
         return False
     running = {node.name for node in status.nodes if node.service.state is State.RUNNING} - {status.primary.name}

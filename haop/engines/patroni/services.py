@@ -58,7 +58,7 @@ _SHARED = {
 def services(
     spec: ClusterSpec, secrets: Secrets, tls: Path, source: Endpoint | None = None, *, new: bool = False
 ) -> Mapping[str, Service]:
-    """The etcd members, then the nodes, the watchers and the tunnels.
+    """Return the service definitions of the etcd members, then the nodes, the watchers and the tunnels.
 
     Args:
         spec: the cluster.
@@ -93,7 +93,7 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
 
 
 def _etcd(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
-    """The configuration file of a member (etcd's documentation, "Configuration options")."""
+    """Return the configuration file of a member (etcd's documentation, "Configuration options")."""
     port = spec.hosts.etcd_port
     transport_security = {
         "cert-file": str(_FILES / "node.crt"),
@@ -165,7 +165,7 @@ def _node(
 
 
 def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
-    """The files that bootstrap a new cluster, with its roles and its database, before the init scripts run."""
+    """Return the files that bootstrap a new cluster, with its roles and its database, before the init scripts run."""
     accounts = {
         "REPLICATION": (secrets.replication_user, secrets.replication_password),
         "REWIND": (secrets.rewind_user, secrets.rewind_password),
@@ -192,7 +192,7 @@ def _programs(spec: ClusterSpec) -> str:
 
 
 def _image(spec: ClusterSpec) -> dict[str, Any]:
-    """The build inputs of the Patroni image, and a tag that changes with them."""
+    """Return the build inputs of the Patroni image, and a tag that changes with them."""
     files = {f"patroni/{name}": shipped("compose") / "patroni" / name for name in ("Dockerfile", "requirements.txt")}
     inputs = "".join(file.read_text(encoding="utf-8") for file in files.values()) + node_image(spec)
     return {
@@ -230,7 +230,7 @@ def _watcher(spec: ClusterSpec, host: HostSpec, secrets: Secrets, tls: Path) -> 
 
 
 def _fast_failover(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
-    """The settings with which a watcher votes for the node of its host."""
+    """Return the settings with which a watcher votes for the node of its host."""
     node = next((node for node in spec.nodes if spec.host_of(node.name) == host.name), None)
     if not (node and spec.hosts.fast_failover):
         return {}
@@ -239,7 +239,7 @@ def _fast_failover(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
 
 
 def _tunnel(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
-    """An HAProxy that ends the endpoints' mutual TLS. The nodes see its sessions as those of their own host."""
+    """Return an HAProxy that ends the endpoints' mutual TLS. The nodes see its sessions as those of their own host."""
     name, nodes = f"{TUNNEL}{host.name}", [node for node in spec.nodes if node.host == host.name]
     own = _certificate(tls, name, host.address)
     settings = rendering.tunnel(
@@ -272,7 +272,7 @@ def _tunnel(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
 
 
 def _patroni(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
-    """A node's patroni.yml (Patroni's documentation, "YAML Configuration Settings"); JSON is valid YAML."""
+    """Return a node's patroni.yml (Patroni's documentation, "YAML Configuration Settings"); JSON is valid YAML."""
     own = {"certfile": str(_FILES / "node.crt"), "keyfile": str(_FILES / "node.key")}
     locale = [word.removeprefix("--").split("=") for word in rendering.locale(spec.postgres).split()]
     return {
@@ -308,7 +308,7 @@ def _patroni(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets
 
 
 def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
-    """The `postgresql` section of patroni.yml: the server's settings, authentication and pg_hba.conf."""
+    """Return the `postgresql` section of patroni.yml: the server's settings, authentication and pg_hba.conf."""
     verification = {"sslmode": "verify-full", "sslrootcert": str(_FILES / "ca.crt")}
     accounts = {
         "superuser": (secrets.admin_user, secrets.admin_password),
@@ -352,7 +352,7 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
 
 
 def _endpoint_access(spec: ClusterSpec, secrets: Secrets) -> Iterator[str]:
-    """The lines of pg_hba.conf for endpoints. A session without TLS never leaves the host of its tunnel."""
+    """Yield the lines of pg_hba.conf for endpoints. A session without TLS never leaves the host of its tunnel."""
     if not spec.require_tls:
         users = (secrets.admin_user, secrets.replication_user, secrets.rewind_user, secrets.monitor_user)
         own = (*(user for user in users if user != spec.owner), READER, authentication.POOLER, authentication.EXPORTER)
@@ -364,7 +364,7 @@ def _endpoint_access(spec: ClusterSpec, secrets: Secrets) -> Iterator[str]:
 
 
 def _endpoint_names(spec: ClusterSpec) -> list[str]:
-    """The endpoint's addresses. TLS terminates at the servers, so their certificates must name each of them."""
+    """Return the endpoint's addresses. TLS terminates at the servers, so their certificates must name each of them."""
     if not spec.endpoint:
         return []
     hosts = spec.hosts.machines if spec.endpoint.listen == EVERY_ADDRESS else ()
@@ -378,12 +378,12 @@ def _certificate(tls: Path, name: str, address: str, names: Sequence[str] = ()) 
 
 
 def standby_of(source: Endpoint) -> dict[str, Any]:
-    """The part of Patroni's dynamic configuration that makes it replicate another cluster ("Standby cluster")."""
+    """Return the keys of Patroni's dynamic configuration that make it a standby cluster of `source`."""
     return {"standby_cluster": {"host": source.host, "port": source.port, "create_replica_methods": ["basebackup"]}}
 
 
 def dynamic(spec: ClusterSpec) -> dict[str, Any]:
-    """Patroni's dynamic configuration, which is stored in etcd and is the same for all nodes."""
+    """Return Patroni's dynamic configuration, which is stored in etcd and is the same for all nodes."""
     pace, names = PACES[spec.hosts.pace], [node.name for node in spec.nodes]
     archives = [slot for sidecar in spec.sidecars.values() for slot in sidecar.slots]
     shared = {**_SHARED, "max_locks_per_transaction": str(VERSIONS[spec.postgres].max_locks_per_transaction)}
@@ -412,6 +412,6 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _feature_settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
-    """The settings that features add to those of a host's watcher."""
+    """Return the settings that features add to those of a host's watcher."""
     added = (module.settings(spec, host, secrets) for module in features.modules("watcher"))
     return {key: value for settings in added for key, value in settings.items()}

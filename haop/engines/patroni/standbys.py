@@ -26,7 +26,7 @@ class Rejoin:
 
     @cached_property
     def plan(self) -> Rejoining:
-        """The plan is always to start the node.
+        """The plan of the rejoin, which is always to start the node.
 
         Raises:
             Refused: the node is the primary.
@@ -82,7 +82,7 @@ class Rebuild:
         return ""
 
     def _started_at(self) -> datetime | None:
-        """The start time of the node's server; None if it does not answer."""
+        """Return the start time of the node's server; None if it does not answer."""
         node = self._nodes.observe().node(self._node)
         return node.server.started_at if isinstance(node, Reachable) else None
 

@@ -71,7 +71,7 @@ class LastLeader:
 
 
 def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | None) -> str:
-    """The node with the latest WAL; of equal ones, the last primary.
+    """Return the node with the latest WAL; of equal ones, the last primary.
 
     Raises:
         Refused: the nodes have different system identifiers.
@@ -88,7 +88,7 @@ def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | 
 
 
 def confirmations(last_leader: LastLeader | None) -> Confirmations:
-    """The record in etcd as the promotion rule needs it."""
+    """Return which standbys have confirmed the last leader's commits, as the promotion rule needs it."""
     if last_leader is None:
         return Confirmations()
     return Confirmations(
@@ -108,7 +108,7 @@ def may_start(
     blank: Collection[str],
     removed: Collection[str],
 ) -> Verdict:
-    """Apply the promotion rule to a node of a stopped cluster, without `--accept-loss`.
+    """Return the verdict on whether a node of a stopped cluster may become primary without `--accept-loss`.
 
     Args:
         name: the node to start as the primary.
@@ -169,7 +169,7 @@ def record_loss(nodes: PatroniNodes, name: str, history: History, verdict: Verdi
 def still_abandoned(
     abandoned: Collection[str], found: Mapping[str, DataDirectory], last_leader: LastLeader | None
 ) -> set[str]:
-    """The nodes whose data an operator has abandoned and that have not rejoined since."""
+    """Return the nodes whose data an operator has abandoned and that have not rejoined since."""
 
     def has_rejoined(name: str) -> bool:
         data = found.get(name)
@@ -216,7 +216,7 @@ def survey(nodes: PatroniNodes, except_for: Collection[str] = ()) -> Survey:
 
 
 def data_of(nodes: PatroniNodes, name: str) -> DataDirectory | None:
-    """The state of a node's data directory; None if it has none."""
+    """Return the state of a node's data directory; None if it has none."""
     files, data = nodes.hosts.containers(name).files, PurePosixPath(layout(nodes.spec.postgres).data)
     if not (content := files.read(name, data / control.PATH)):
         return None
@@ -286,13 +286,13 @@ class EtcdKeys:
         )
 
     def misplaced(self, spec: ClusterSpec) -> Mapping[str, str]:
-        """The members that `haop.toml` does not have, or has elsewhere, each with its address and port."""
+        """Return the members that `haop.toml` does not have, or has elsewhere, each with its address and port."""
         wanted = {node.name: f"{spec.hosts.host(spec.host_of(node.name)).address}:{node.port}" for node in spec.nodes}
         found = {name: urlsplit(member.get("conn_url", "")).netloc for name, member in self.members.items()}
         return {name: address for name, address in found.items() if address and address != wanted.get(name)}
 
     def document(self, key: str) -> Any:
-        """The parsed JSON value of a key; None if the key does not exist."""
+        """Return the parsed JSON value of a key; None if the key does not exist."""
         return json.loads(self.keys.get(key) or "null")
 
 

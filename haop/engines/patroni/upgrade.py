@@ -30,7 +30,10 @@ def prepare(nodes: PatroniNodes, progress: Progress) -> None:
 
 
 def begin(nodes: PatroniNodes, progress: Progress) -> None:
-    """Also stops the watchers, so that `haop up` gives them the other image."""
+    """Record in etcd that an upgrade has begun, which excludes the commands of other operators.
+
+    Also stops the watchers, so that `haop up` gives them the other image.
+    """
     if not etcd_members.has_majority(nodes):  # `haop down` has interrupted the upgrade
         voters = {name: service for name, service in nodes.services().items() if name in nodes.spec.voters}
         nodes.runtime.create(voters, progress.step)

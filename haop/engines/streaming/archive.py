@@ -19,13 +19,13 @@ class ArchivedWal:
     """The files of `pg_wal`, from the archive's folder."""
 
     def __init__(self, data: Data, service: str, folder: PurePosixPath) -> None:
-        """`data`: the runtime's file access; `folder`: the path of the archived WAL inside `service`."""
+        """Read the archived WAL at the path `folder` inside `service`, through the runtime's file access `data`."""
         self._data = data
         self._service = service
         self._folder = folder
 
     def is_behind(self, at: StandbyPosition, highest: int) -> bool:
-        """Whether a standby has all WAL that the archive has received.
+        """Return whether a standby has all WAL that the archive has received.
 
         Args:
             at: the standby's position.
@@ -49,22 +49,22 @@ class ArchivedWal:
             return False
 
     def _archived_path(self, path: PurePosixPath) -> PurePosixPath:
-        """The path of a WAL file in the archive; the segment that was being received has the suffix `.partial`."""
+        """Return the path of a WAL file in the archive; the segment that was being received ends in `.partial`."""
         file = self._folder / path.name
         return file if self._data.has_file(self._service, file) else file.with_name(f"{file.name}.partial")
 
     def has_file(self, name: str, path: PurePosixPath) -> bool:
-        """Whether the archive has this file."""
+        """Return whether the archive has this file."""
         return self._data.has_file(self._service, self._archived_path(path))
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
-        """A history file."""
+        """Return the content of a timeline history file in the archive; None if it does not exist."""
         if path == control.PATH:  # the salvage reads it if the next segment is missing
             raise HaopError("the archive has less WAL than the standby")
         return self._data.read(self._service, self._archived_path(path))
 
     def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
-        """The chunks of a segment."""
+        """Yield the chunks of a segment."""
         return self._data.read_chunks(self._service, self._archived_path(path), offset)
 
     def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:

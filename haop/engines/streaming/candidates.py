@@ -28,7 +28,7 @@ def of_standby(
     *,
     dead: Collection[str] = (),
 ) -> Verdict:
-    """Whether a standby may be promoted.
+    """Return whether a standby may be promoted.
 
     Args:
         members: of the cluster.
@@ -49,12 +49,12 @@ def of_standby(
 
 
 def of_former_primary(members: Members, status: ClusterStatus, name: str, accept: Accept) -> Verdict:
-    """Whether a stopped node with a primary's data may start as the primary."""
+    """Return whether a stopped node with a primary's data may start as the primary."""
     former = former_primaries(members, status)
     own = replace(former[name].history, end=_ALL_WAL)
-    superseded = {each for each, copy in former.items() if copy.history.timeline < own.timeline}
+    older = {each for each, copy in former.items() if copy.history.timeline < own.timeline}
     was_promoted_by_hand = own.timeline > members.promotions.timeline
-    recorded = frozenset() if was_promoted_by_hand else last_primaries(members, status, read=former) - superseded
+    recorded = frozenset() if was_promoted_by_hand else last_primaries(members, status, read=former) - older
     unfenced = {each for each, copy in former.items() if copy.eligible}
     record = unconfirmed_standbys.confirmations(members.project, recorded | unfenced | {name})
     if unfenced - {name}:  # the record does not cover two primaries
@@ -63,13 +63,18 @@ def of_former_primary(members: Members, status: ClusterStatus, name: str, accept
 
 
 def last_primaries(members: Members, status: ClusterStatus, read: Collection[str] = ()) -> frozenset[str]:
-    """The recorded last primaries, without a standby whose promotion has failed. `read` nodes need no second look."""
+    """Return the recorded last primaries, without a standby whose promotion has failed.
+
+    `read` nodes need no second look.
+    """
     recorded = members.promotions.last_primaries - {node.name for node in status.standbys}
     return frozenset(name for name in recorded if name in read or not has_standby_data(members, name))
 
 
 def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]:
-    """The nodes with a primary's data that do not answer, the most advanced first. The end of their WAL is not read.
+    """Return the nodes with a primary's data that do not answer, the most advanced first.
+
+    The end of their WAL is not read.
 
     Those that need a rebuild come last: a rewind may have left them files of a timeline whose WAL they do not have.
     """
@@ -88,14 +93,14 @@ def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]
 
 
 def history_on_disk(members: Members, name: str) -> History:
-    """The timeline of a stopped node, up to its first position; timeline 0 if its data are unreadable."""
+    """Return the timeline of a stopped node, up to its first position; timeline 0 if its data are unreadable."""
     with suppress(HaopError, OSError):  # `describe` shows timeline 0 as unusable data
         return salvage.history_on_disk(members.data, name, members.promotions.timeline)
     return History(0, Lsn(0))
 
 
 def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
-    """What each node has, for the question before a loss."""
+    """Return what each node has, for the question before a loss."""
     former = former_primaries(members, status)
     found = {name: f"a standby, {copy}" for name, copy in standby_copies(status).items()}
     for node in status.nodes:
@@ -112,7 +117,7 @@ def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
 
 
 def is_archive_ahead(members: Members, history: History) -> bool:
-    """Whether the archive has WAL of the last promotion, which that history does not have."""
+    """Return whether the archive has WAL of the last promotion, which that history does not have."""
     last = members.promotions.timeline
     with tolerated("the archive was not searched for newer WAL", HaopError, OSError):
         if members.archive and history.timeline < last:

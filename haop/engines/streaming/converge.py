@@ -41,7 +41,7 @@ class Plan:
     left: tuple[str, ...] = ()  # nodes that need a rebuild, which `haop up` does not start by itself
 
     def __str__(self) -> str:
-        """What was done, for the audit trail."""
+        """Return what was done, for the audit trail."""
         started = (*([self.primary] if self.primary else []), *self.standbys)
         parts = {"unpaused": self.resume, "started": started, "rejoined": self.rejoin, "need a rebuild:": self.left}
         return (
@@ -51,7 +51,7 @@ class Plan:
 
 
 def plan_up(states: Mapping[str, ServiceState], primaries: frozenset[str], empty: frozenset[str]) -> Plan:
-    """Plan from the runtime's view of the nodes. Pure.
+    """Plan which nodes `haop up` starts, unpauses or rejoins, from their states in the runtime. Pure.
 
     Args:
         states: of every node, in the order of `haop.toml`.
@@ -184,7 +184,7 @@ class _Converging:
             _converge_passwords(self.members, connection)
 
     def start_standbys(self, names: tuple[str, ...]) -> None:
-        """Start or clone them all at once, with the sidecars; meanwhile create the database on the primary."""
+        """Start or clone the standbys all at once, with the sidecars; meanwhile create the database on the primary."""
         empty = tuple(name for name in names if self.runtime.state(name).state is State.ABSENT)
         sidecars = self.idle_sidecars()
         title = f"{'clone' if empty else 'start'} {', '.join(names)}; " if names else ""
@@ -222,7 +222,7 @@ class _Converging:
             list(pool.map(start, names))
 
     def idle_sidecars(self) -> tuple[str, ...]:
-        """The sidecars that are not running. Only `haop up` starts the guard, at its end."""
+        """Return the sidecars that are not running. Only `haop up` starts the guard, at its end."""
         runtime = self.runtime
         sidecars = (name for name, each in self.services.items() if name not in self.nodes and not each.supervises)
         return tuple(name for name in sidecars if runtime.state(name).state is not State.RUNNING)
@@ -237,7 +237,7 @@ class _Converging:
                 self.await_clones(unfinished)
 
     def is_unfinished(self, name: str) -> bool:
-        """Whether a running node is still being cloned or rewound."""
+        """Return whether a running node is still being cloned or rewound."""
         return self.members.role_on_disk(name) is None or self.members.data.rejoining(name)
 
     def await_clones(self, names: tuple[str, ...]) -> None:
@@ -268,7 +268,7 @@ class _Converging:
             verify_replay(self.members, observed)
 
     def await_streaming(self, names: frozenset[str]) -> ClusterStatus:
-        """Wait until they stream, except those that turn out to need a rebuild; a finding reports these."""
+        """Wait until the nodes stream, except those that turn out to need a rebuild; a finding reports these."""
         while True:
             try:
                 return await_streaming(self.members, names - self.skipped, REJOIN_SECONDS)
@@ -279,7 +279,7 @@ class _Converging:
                 self.skipped |= unusable
 
     def skipped_suffix(self) -> str:
-        """The suffix of a step's title that names the nodes that are not awaited."""
+        """Return the suffix of a step's title that names the nodes that are not awaited."""
         return f", except {', '.join(sorted(self.skipped))}" if self.skipped else ""
 
     def await_primary(self) -> None:
@@ -307,7 +307,10 @@ class _Converging:
         self.members.promotions.settle(primaries[0].name)
 
     def _is_primary_known(self) -> bool:
-        """Whether there is a primary, or no starting node may become one; Docker may have started them at boot."""
+        """Return whether there is a primary, or no starting node may become one.
+
+        Docker may have started the nodes at boot.
+        """
         observed = self.members.observe()
         starting = [
             node.name

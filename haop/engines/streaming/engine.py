@@ -37,13 +37,13 @@ class StreamingEngine(Members):
     """An `Engine` that fences and promotes without a quorum, because its runtime controls every process."""
 
     def check(self, services: Mapping[str, Service]) -> None:
-        """This engine can apply every change."""
+        """Refuse nothing: this engine can apply every change of `haop.toml`."""
 
     def findings(self, status: ClusterStatus) -> tuple[Finding, ...]:
         return ()
 
     def cluster_lock(self, command: str) -> AbstractContextManager[None]:
-        """No lock: the project's local lock is enough on one machine."""
+        """Return a context that locks nothing: the project's local lock is enough on one machine."""
         return nullcontext()
 
     def pause(self, *, on: bool, seconds: float | None = None) -> None:
@@ -61,11 +61,14 @@ class StreamingEngine(Members):
         return done + discarded_wal.collect_in_step(self.project, self.data, progress)
 
     def stop(self, node: str) -> None:
-        """Shut down cleanly. A failing `archive_command` does not block it."""
+        """Shut a node down cleanly. A failing `archive_command` does not block it."""
         stop_cleanly(self, node)
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
-        """Settings that take effect when a server starts. A server lists them only after it has reloaded its files."""
+        """Reload the servers, and return the settings and services that need a restart.
+
+        A server lists such settings only after it has reloaded its files.
+        """
         restart.reload(self, self.observe())
         return restart.pending(self, outdated)
 
@@ -97,18 +100,24 @@ class StreamingEngine(Members):
         return Failover(self, to, PromotionPolicy.of(self, accept_loss=accept_loss))
 
     def rejoin(self, node: str) -> "Rejoin":
-        """The node follows if it can; else it is rewound."""
+        """Return the role change that makes a node a standby: it follows the primary if it can, else it is rewound."""
         return Rejoin(self, node)
 
     def rebuild(self, node: str) -> "Rebuild":
-        """The node keeps its old data until the clone is complete."""
+        """Return the role change that replaces a node's data by a clone.
+
+        The node keeps its old data until the clone is complete.
+        """
         return Rebuild(self, node)
 
     def has_lost(self, node: str) -> bool:
         return False
 
     def activate_restored_data(self, node: str, primary: str) -> None:
-        """Mark all other nodes for a rebuild. If haop is killed meanwhile, `haop up` completes the restore."""
+        """Stop all nodes, mark `node` to start on its restored data, and mark the others for a rebuild.
+
+        If haop is killed meanwhile, `haop up` completes the restore.
+        """
         unconfirmed_standbys.forget(self.project)  # the standbys have confirmed commits of other data
         for other in (each.name for each in self.spec.nodes if each.name != node):
             if self.runtime.state(other).state is not State.ABSENT:
@@ -119,14 +128,20 @@ class StreamingEngine(Members):
         self.runtime.stop(node)
 
     def await_streaming(self, nodes: frozenset[str], deadline: float) -> ClusterStatus:
-        """A standby that follows a former primary is repointed to the new one."""
+        """Wait until these nodes stream from the primary, and restore the synchronous standbys.
+
+        A standby that follows a former primary is repointed to the new one.
+        """
         status = following.await_streaming(self, nodes, deadline)
         sync_standbys.restore(self)
         return status
 
     @property
     def guard_operations(self) -> StreamingGuardOperations:
-        """A new object on each access; the caller keeps it, because it tracks how long each standby has streamed."""
+        """The guard's operations on this cluster.
+
+        A new object on each access; the caller keeps it, because it tracks how long each standby has streamed.
+        """
         return StreamingGuardOperations(self)
 
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
@@ -134,7 +149,7 @@ class StreamingEngine(Members):
         await_replay(self, position, status.standbys if held else status.replaying)
 
     def save_discarded_wal(self) -> str:
-        """Save the WAL in `.haop/salvage/`."""
+        """Save the WAL that a rewind or rebuild discarded in `.haop/salvage/`, and return a summary."""
         return discarded_wal.collect(self.project, self.data).removeprefix("; ")
 
     def follow(self, progress: Progress) -> None:
@@ -144,7 +159,7 @@ class StreamingEngine(Members):
         return move.retire(self, progress)
 
     def seal(self) -> None:
-        """Nothing to do: `retire` has fenced the nodes."""
+        """Do nothing to bar the nodes from becoming primary: `retire` has fenced them."""
 
     def unsealable_reason(self) -> str | None:
         return None
@@ -179,7 +194,7 @@ class Rejoin:
         return rejoin.plan_rejoin(self._members, self._members.observe(), self._node)
 
     def run(self, progress: Progress, note: EventCallback) -> str:
-        """Rejoin. Returns what the node script decided."""
+        """Make the node a standby of the primary. Returns what the node script decided."""
         begun = SYSTEM_CLOCK.now()
         rejoin.rejoin(self._members, self._node, note)
         sync_standbys.restore(self._members)
@@ -199,7 +214,10 @@ class Rebuild:
         return rejoin.plan_rebuild(self._members, self._members.observe(), self._node)
 
     def run(self, progress: Progress, note: EventCallback) -> str:
-        """Rebuild. Returns what the node script decided."""
+        """Replace the node's data by a clone of the primary, and wait until it streams.
+
+        Returns what the node script decided.
+        """
         begun, title = SYSTEM_CLOCK.now(), f"rebuild {self._node}: stop it, clone the primary, start streaming"
         with progress.step(title):
             rejoin.Rebuild(self._members, self._node).run(note)

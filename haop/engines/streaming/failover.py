@@ -52,13 +52,13 @@ class PromotionPolicy:
 
     @classmethod
     def of(cls, members: Members, *, accept_loss: bool = False) -> Self:
-        """The policy according to `haop.toml` and the operator."""
+        """Return the policy according to `haop.toml` and the operator."""
         usual = Accept.NOTHING if members.spec.synchronous else Accept.LAST_COMMITS
         return cls(salvage=members.spec.guard.salvage, accept=Accept.LOSS if accept_loss else usual)
 
 
 def plan(members: Members, status: ClusterStatus, to: str | None, policy: PromotionPolicy) -> Promotion:
-    """Fence every node that could start as a primary; promote the most advanced standby, or `to`.
+    """Plan a failover: fence every node that could start as a primary; promote the most advanced standby, or `to`.
 
     If there are data of a dead primary, or an archive with all writes, the plan is not refused because a standby may
     lack writes: the salvage decides.
@@ -91,7 +91,10 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
 
 
 def _can_be_reinstated(members: Members, status: ClusterStatus, name: str, policy: PromotionPolicy) -> bool:
-    """Whether a node is a former primary that `haop up` does not start: it is fenced, or not known to be the last."""
+    """Return whether a node is a former primary that `haop up` does not start.
+
+    Such a node is fenced, or not known to be the last primary.
+    """
     if members.role_on_disk(name) is not Role.PRIMARY:
         return False
     if status.node(name).service.fenced:
@@ -114,12 +117,12 @@ def _plan_reinstatement(
 
 
 def _has_source(members: Members, status: ClusterStatus, roles: Mapping[str, Role | None]) -> bool:
-    """Whether a salvage has anything to read; `roles` are those of the nodes that are not fenced yet."""
+    """Return whether a salvage has anything to read; `roles` are those of the nodes that are not fenced yet."""
     return Role.PRIMARY in roles.values() or bool(_fenced_primaries(members, status)) or _is_archived(members)
 
 
 def _is_archived(members: Members) -> bool:
-    """Whether the archive has every acknowledged write, because commits waited for it."""
+    """Return whether the archive has every acknowledged write, because commits waited for it."""
     return members.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(members.project)
 
 
@@ -129,7 +132,7 @@ class Failover:
     def __init__(
         self, members: Members, to: str | None, policy: PromotionPolicy, silent: frozenset[str] = frozenset()
     ) -> None:
-        """`silent`: nodes that are known not to answer; they are not queried."""
+        """Prepare a failover; the `silent` nodes are known not to answer, and are not queried."""
         self._members = members
         self._to = to
         self._policy = policy
@@ -200,7 +203,7 @@ class Failover:
                 members.data.fence(node.name, damaged=True)
 
     def _most_advanced(self, status: ClusterStatus) -> tuple[str, str | None]:
-        """The standby to promote, now that every primary is fenced, and a standby that may be ready sooner.
+        """Return the standby to promote, now that every primary is fenced, and a standby that may be ready sooner.
 
         Raises:
             HaopError: it no longer answers; no standby was promoted.
@@ -318,7 +321,10 @@ class Failover:
     def _loss(
         self, standby: BoundedConnection, status: ClusterStatus, done: Promotion, own: History, verdict: Verdict
     ) -> losses.Loss | None:
-        """The WAL that the standby lacks, or may lack; None if the last primary's disk shows that there is none."""
+        """Return the WAL that the standby lacks, or may lack.
+
+        Returns None if the last primary's disk shows that there is none.
+        """
         salvaged = done.salvaged
         if not self._policy.salvage:
             highest = self._members.promotions.highest_timeline(status)
@@ -342,7 +348,7 @@ class Failover:
         return lost(node=node, end=None, why=str(verdict.risk), kept=self._kept(*verdict.unknown, node))
 
     def _kept(self, *names: str) -> str | None:
-        """Where the WAL of these nodes may still be."""
+        """Return where the WAL of these nodes may still be."""
         nodes = [node.name for node in self._members.spec.nodes if node.name in names]
         with_data = [name for name in nodes if self._members.role_on_disk(name)]
         return f"pg_wal of {' or '.join(with_data)}, later in .haop/salvage/" if with_data else None
@@ -375,7 +381,7 @@ class Failover:
 
 
 def _unfenced(status: ClusterStatus) -> list[str]:
-    """Nodes that do not answer, but may be running."""
+    """Return the unfenced nodes that do not answer, but may be running."""
     return [
         node.name
         for node in status.nodes
@@ -384,7 +390,7 @@ def _unfenced(status: ClusterStatus) -> list[str]:
 
 
 def _fenced_primaries(members: Members, status: ClusterStatus) -> list[str]:
-    """Former primaries that were fenced before this failover, perhaps by an earlier attempt that did not complete.
+    """Return the former primaries that were fenced before this failover, perhaps by an incomplete attempt.
 
     Not those that need a rebuild: they were already to follow a later primary, and their WAL was kept.
     """
@@ -407,7 +413,7 @@ def require_no_primary(status: ClusterStatus) -> None:
 
 
 def candidate(status: ClusterStatus, to: str | None) -> str:
-    """The operator's choice, or the most advanced standby; of equal ones, that with the least left to replay.
+    """Return the standby to promote: `to`, or the most advanced; of equal ones, that with the least left to replay.
 
     Raises:
         Refused: that standby does not answer, or none does.
@@ -420,7 +426,7 @@ def candidate(status: ClusterStatus, to: str | None) -> str:
 
 
 def ready_sooner(status: ClusterStatus, most_advanced: str) -> str | None:
-    """A standby that would be ready much sooner than the most advanced one and lacks little of its WAL, or None.
+    """Return a standby that would be ready much sooner than the most advanced one and lacks little of its WAL, or None.
 
     The most advanced standby may have much left to replay, because its replay was paused or delayed.
     """

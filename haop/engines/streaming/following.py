@@ -83,7 +83,7 @@ def await_streaming(members: Members, names: frozenset[str], deadline: float) ->
 
 
 def _primary_is_starting(members: Members, status: ClusterStatus) -> bool:
-    """Whether a primary is starting, for example in crash recovery."""
+    """Return whether a primary is starting, for example in crash recovery."""
     starting = [n for n in status.nodes if isinstance(n, Unreachable) and n.kind is NoAnswer.STARTING]
     return any(members.role_on_disk(node.name) is Role.PRIMARY for node in starting)
 
@@ -118,7 +118,7 @@ def _require_able_to_follow(members: Members, status: ClusterStatus, name: str) 
 
 
 def _exit_message(members: Members, name: str) -> str:
-    """Why a node exited, and why the primary did if it is down too: a full disk stops both."""
+    """Return why a node exited, and why the primary did if it is down too: a full disk stops both."""
     reason = members.exit_reason(name)  # at once: Docker is about to restart the node, which begins a new log
     status = members.observe()
     others = (n.name for n in status.nodes if n.name != name and not n.service.fenced)
@@ -128,18 +128,21 @@ def _exit_message(members: Members, name: str) -> str:
 
 
 def lost_slot_remark(members: Members, status: ClusterStatus, name: str) -> str:
-    """The end of a message about a node that exited. A clone whose slot is lost only logs a broken connection."""
+    """Return the end of a message about a node that exited.
+
+    A clone whose slot is lost only logs a broken connection.
+    """
     slot = status.slot(members.spec.node(name).slot)
     return f"; {wal_removed(name)}" if slot and slot.wal_status == "lost" else ""
 
 
 def wal_removed(name: str) -> str:
-    """The message for a standby whose slot is lost."""
+    """Return the message for a standby whose slot is lost."""
     return f"the primary no longer has the WAL that {name} needs: it keeps at most max_slot_wal_keep_size"
 
 
 def upstream_from_files(members: Members, name: str) -> str | None:
-    """The upstream of a running standby that refuses connections; None if unknown, or about to change.
+    """Return the upstream of a running standby that refuses connections; None if unknown, or about to change.
 
     Such a standby may wait for the WAL that makes it consistent, and its upstream may not have that WAL.
     """
@@ -150,7 +153,7 @@ def upstream_from_files(members: Members, name: str) -> str | None:
 
 
 def needs_lost_wal(members: Members, name: str, primary: str) -> bool:
-    """Whether a standby refuses connections for ever, because the primary that it follows has lost WAL that it needs.
+    """Return whether a standby refuses connections for ever, because its primary has lost WAL that it needs.
 
     The standby's control file has the position up to which it must replay. A primary that was promoted, or recovered,
     before that position cannot send that WAL, and the standby requests it again and again.
@@ -164,7 +167,7 @@ def needs_lost_wal(members: Members, name: str, primary: str) -> bool:
 
 
 def seems_to_need_lost_wal(members: Members, name: str, primary: str, timeline: int, flushed: Lsn) -> bool:
-    """Like `needs_lost_wal`, but from files alone, because a query may block.
+    """Return whether a standby needs WAL that its primary has lost, from files alone, because a query may block.
 
     Only certain if it stays true for a while: the primary may not have flushed that WAL yet.
     """
@@ -183,7 +186,7 @@ def _control_file(members: Members, name: str) -> control.ControlFile:
 
 
 def is_stuck(members: Members, status: ClusterStatus, name: str) -> bool:
-    """Whether a running standby refuses connections because its upstream does not have the WAL that it needs."""
+    """Return whether a running standby refuses connections because its upstream does not have the WAL that it needs."""
     node = status.node(name)
     if not status.primary or isinstance(node, Reachable) or not should_follow(node):
         return False
@@ -194,11 +197,11 @@ def is_stuck(members: Members, status: ClusterStatus, name: str) -> bool:
 
 
 def should_follow(node: NodeStatus) -> bool:
-    """Whether the node is running and not fenced."""
+    """Return whether the node is running and not fenced."""
     return node.service.state is State.RUNNING and not node.service.fenced
 
 
 def name_at(members: Members, address: Endpoint) -> str:
-    """The name of the node with that peer address; `host:port` if no node has it."""
+    """Return the name of the node with that peer address; `host:port` if no node has it."""
     addresses = members.peer_endpoints().items()
     return next((name for name, each in addresses if each == address), f"{address.host}:{address.port}")

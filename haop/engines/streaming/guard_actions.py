@@ -26,7 +26,7 @@ from haop.system.progress import NO_PROGRESS
 
 
 class StreamingGuardOperations:
-    """Implements `GuardOperations`."""
+    """The operations with which the guard fails over and repairs a streaming cluster."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
@@ -49,7 +49,10 @@ class StreamingGuardOperations:
         converge.adopt_configuration(self._members)
 
     def keep_spare_session(self, node: str, *, candidate: bool) -> None:
-        """On a busy machine a login takes a second. Without a spare session, the failover opens a new one."""
+        """Keep a spare session on a failover candidate; close it if the node is not a candidate.
+
+        On a busy machine a login takes a second. Without a spare session, the failover opens a new one.
+        """
         members, endpoint = self._members, self._members.runtime.endpoint(node)
         if not candidate:
             members.sessions.release(endpoint)
@@ -58,7 +61,10 @@ class StreamingGuardOperations:
             members.sessions.prepare(endpoint, members.accounts.admin, _warm_up)
 
     def examine(self, node: str, *, silent: bool, primary: tuple[str, int, Lsn] | None) -> DiskState:
-        """For a standby that does not answer, also read its upstream and whether that has lost WAL that it needs."""
+        """Return a node's role and replication state according to its data directory.
+
+        For a standby that does not answer, also read its upstream and whether that has lost WAL that it needs.
+        """
         members, role = self._members, self._members.role_on_disk(node)
         upstream = following.upstream_from_files(members, node) if silent and role is not Role.PRIMARY else None
         needs_lost_wal = (
@@ -71,7 +77,10 @@ class StreamingGuardOperations:
     def fail_over(
         self, note: EventCallback, *, silent: frozenset[str], certain: bool, flushed: tuple[str, int, Lsn] | None = None
     ) -> Promotion:
-        """Like `haop failover`."""
+        """Fence the failed primary, salvage its WAL, and promote a standby.
+
+        Unless `certain`, promote only a standby that has all acknowledged writes.
+        """
         members = self._members
         policy = replace(PromotionPolicy.of(members), flushed=flushed)
         if not certain:
@@ -91,11 +100,17 @@ class StreamingGuardOperations:
         return recovery.settle(self._members)
 
     def start_rejoin(self, node: str) -> str | None:
-        """Replaces the node's data by a clone only if `haop.toml` allows it."""
+        """Start a node, or begin its rejoin; return what was started, or None.
+
+        Replaces the node's data by a clone only if `haop.toml` allows it.
+        """
         return start_rejoin(self._members, node, rebuild=self._members.spec.guard.rebuild)
 
     def finish_rejoin(self, node: str, since: datetime) -> str:
-        """The slots of a former primary would retain WAL for ever."""
+        """Drop a rejoined node's slots, collect its discarded WAL, and return how it became a standby.
+
+        The slots of a former primary would retain WAL for ever.
+        """
         self._members.drop_slots_of_standby(node)
         members = self._members
         return members.last_decision(node, since) + discarded_wal.collect(members.project, members.data)
@@ -117,7 +132,7 @@ class StreamingGuardOperations:
         )
 
     def system_identifier(self, node: str) -> str:
-        """Read from the node's control file."""
+        """Return the system identifier in a node's control file."""
         try:
             return control.parse(self._members.data.read(node, control.PATH) or b"").system
         except (HaopError, OSError):
@@ -131,7 +146,7 @@ def _warm_up(session: BoundedConnection) -> None:
 
 
 def start_rejoin(members: Members, name: str, *, rebuild: bool) -> str | None:
-    """Start the node: in its last role if there is no primary; else as a standby that upstream, is rewound, or cloned.
+    """Start the node: in its last role if there is no primary; else as a standby that follows, is rewound, or cloned.
 
     Args:
         members: of the cluster.

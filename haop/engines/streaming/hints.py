@@ -1,4 +1,4 @@
-"""The way out if no node may become the primary. No hint begins with the loss of a more complete copy."""
+"""The way out if no node may become the primary. No hint begins with the loss of more complete data."""
 
 from haop.engines.streaming import candidates
 from haop.engines.streaming.members import Members
@@ -10,7 +10,7 @@ _RESTORE = Hint("restore a backup: haop down --volumes, then haop up --from-back
 
 
 def after_refusal(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -> str:
-    """The hint if the promotion rule has refused that node."""
+    """Return the hint if the promotion rule has refused that node."""
     if not verdict.ahead:
         return _unknown_wal(members, status, name, verdict)
     if verdict.rival:
@@ -58,7 +58,7 @@ def _accept(name: str) -> str:
 
 
 def without_primary(members: Members, status: ClusterStatus) -> str:
-    """The hint if no node is the primary, or would start as the only one."""
+    """Return the hint if no node is the primary, or would start as the only one."""
     former = candidates.former_primaries(members, status)
     if status.standbys and not any(copy.eligible for copy in former.values()):
         return Hint("promote the most advanced standby: haop failover", "failover")

@@ -78,7 +78,7 @@ class Members(Nodes):
         return next((ArchivedWal(self.data, name, folder) for name, folder in found if folder), None)
 
     def services(self) -> Mapping[str, Service]:
-        """One service for each node."""
+        """Return the service definitions of the nodes, by name."""
         if self.runtime.tls:
             from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
@@ -119,7 +119,7 @@ class Members(Nodes):
             )
 
     def role_on_disk(self, name: str) -> Role | None:
-        """The role in which a node would start with its data, whether or not it is running; None: it has no data.
+        """Return the role in which a running or stopped node would start with its data; None if it has no data.
 
         A standby that was killed during its promotion may have the files of a primary, but starts as a standby; see the
         node script. Once it has begun its new timeline it counts as a primary: it may have accepted writes.
@@ -127,7 +127,7 @@ class Members(Nodes):
         return None if self.runtime.state(name).state is State.ABSENT else self.role_of_data(name)
 
     def role_of_data(self, name: str) -> Role | None:
-        """Like `role_on_disk`, for a node that is known not to be absent."""
+        """Return the role in which a node that is known not to be absent would start; None if it has no data."""
         if self.data.has_file(name, _STANDBY_SIGNAL):
             return Role.STANDBY
         if not self.data.has_file(name, _VERSION):
@@ -139,7 +139,7 @@ class Members(Nodes):
         return Role.PRIMARY
 
     def may_be_primary(self, name: str) -> bool:
-        """Whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
+        """Return whether a node is primary, or would start as one: it has a primary's data and is not fenced."""
         return self.role_on_disk(name) is Role.PRIMARY and not self.runtime.state(name).fenced
 
     def clean_up_promotion(self, name: str) -> None:
@@ -247,7 +247,10 @@ class Members(Nodes):
         return exit_reason(self.runtime, name)
 
     def primary_for(self, status: ClusterStatus, node: str) -> str:
-        """The primary for `node` to follow. Of two primaries, the one that is ahead; if neither is, the other one."""
+        """Return the primary for `node` to follow.
+
+        Of two primaries, the one that is ahead; if neither is, the other one.
+        """
         if not status.primaries:
             raise no_primary_error(
                 status, f"no primary for {node} to follow", Hint("see why: haop status; or haop failover", "failover")
@@ -261,7 +264,10 @@ class Members(Nodes):
         raise Refused(f"{node} is the primary", hint=Hint("to make it a standby: haop switchover", "switchover"))
 
     def needs_rewind(self, status: ClusterStatus, name: str) -> bool:
-        """Whether the node is a former primary or a running, diverged standby. The node script decides for others."""
+        """Return whether the node is a former primary or a running, diverged standby.
+
+        The node script decides for others.
+        """
         node = status.node(name)
         if node.service.state is State.ABSENT:
             return False
@@ -293,7 +299,7 @@ def service(
     *,
     unattended: bool,
 ) -> Service:
-    """The service of a node, with its passwords for the other nodes, its certificate, and the superuser's password.
+    """Return a node's service, with its passwords for the other nodes, its certificate and the superuser's password.
 
     Args:
         spec: of the cluster.
@@ -328,7 +334,9 @@ def service(
 
 
 def _health_check(spec: ClusterSpec) -> HealthCheck | None:
-    """None for an adopted service: its application waits for the service's own check, which reaches the primary.
+    """Return the health check of a node's container.
+
+    None for an adopted service: its application waits for the service's own check, which reaches the primary.
 
     A check costs more CPU than an idle server. It cannot be rare, because Docker before 25 delays the first one, too.
     Only the official image is known to have no check of its own, and Compose's `up --wait` fails on a disabled one.
@@ -379,14 +387,14 @@ def _secrets(
 
 
 def last_decision(runtime: Runtime, name: str, since: datetime | None = None) -> str:
-    """The node script's decision at the node's last start, if that start was after `since`."""
+    """Return the node script's decision at the node's last start, if that start was after `since`."""
     lines = takewhile(lambda line: since is None or line.at >= since, runtime.logs([name], newest_first=True))
     decisions = (line.message for line in lines if line.is_decision)
     return next(decisions, f"{_SCRIPT}follows the primary; no restart was needed").removeprefix(_SCRIPT)
 
 
 def exit_reason(runtime: Runtime, name: str) -> str:
-    """Why a node exited: out of memory according to the runtime, or the last error in its log since it started."""
+    """Return why a node exited: out of memory according to the runtime, or its last logged error since it started."""
     if runtime.state(name).problem is Problem.OUT_OF_MEMORY:
         return Problem.OUT_OF_MEMORY
     lines = [*_since_start(runtime, name)]
@@ -404,7 +412,7 @@ def exit_reason(runtime: Runtime, name: str) -> str:
 
 
 def _since_start(runtime: Runtime, name: str) -> Iterator[LogLine]:
-    """The log since the node script last decided how to start the node, newest first, at most `_MAX_LINES`."""
+    """Yield the log since the node script last decided how to start the node, newest first, at most `_MAX_LINES`."""
     for line in islice(runtime.logs([name], newest_first=True), _MAX_LINES):
         yield line
         if line.level == "log" and line.is_decision:
@@ -416,7 +424,10 @@ def _always(_checkpoint: Lsn) -> bool:
 
 
 def stop_cleanly(members: Members, name: str, *, seconds: int = STOP_SECONDS) -> bool:
-    """Stop a node as `stopped` does. Returns whether it was killed."""
+    """Stop a node cleanly, and kill it if it only archives after its shutdown checkpoint.
+
+    Returns whether it was killed.
+    """
     with stopped(members, name, seconds=seconds) as killed:
         return killed
 
@@ -472,7 +483,7 @@ def stopped(
 
 
 def shutdown_checkpoint(members: Members, name: str) -> Lsn | None:
-    """The position of the shutdown checkpoint, a primary's last WAL record; None until it has shut down cleanly."""
+    """Return the LSN of the shutdown checkpoint, a primary's last WAL record; None until a clean shutdown."""
     content = members.data.read(name, control.PATH)
     control_file = control.parse(content) if content is not None else None
     return control_file.checkpoint if control_file and control_file.clean else None

@@ -91,12 +91,12 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
 
 
 def _running_standby(members: Members) -> str | None:
-    """The node that is running as a standby of the other cluster, if any."""
+    """Return the node that is running as a standby of the other cluster, if any."""
     return next(iter(most_advanced(standby_copies(members.observe()))), None)
 
 
 def _former_primary(members: Members) -> str:
-    """The last primary, which has the newest data; or the standby that an earlier call made of it.
+    """Return the last primary, which has the newest data; or the standby that an earlier call made of it.
 
     Raises:
         HaopError: no node has such data.

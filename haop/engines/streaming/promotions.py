@@ -68,7 +68,7 @@ class Promotions:
         return self._project.records / "guard" / "last"
 
     def highest_timeline(self, status: ClusterStatus) -> int:
-        """The highest timeline in the record, on the servers that answer, and on the disks that are readable."""
+        """Return the highest timeline in the record, on the servers that answer, and on the disks that are readable."""
         highest = max([self.timeline, *(node.server.timeline for node in status.reachable)])
         for name in self._nodes:
             try:
@@ -93,7 +93,7 @@ class Promotions:
             self._write(self._last, primary)
 
     def reserve(self) -> None:
-        """Reserve disk space for both records: the disk may be full at the next promotion.
+        """Reserve disk space for the records of timeline and last primary: the disk may be full at a promotion.
 
         Raises:
             OSError: there is no space.
@@ -102,7 +102,7 @@ class Promotions:
         state_file.reserve(self._last)
 
     def forget(self) -> None:
-        """Remove both records."""
+        """Remove the records of the highest timeline and of the last primary."""
         state_file.remove(self._path)
         state_file.remove(self._last)
 
@@ -123,7 +123,7 @@ class Promotions:
         return frozenset(filter(None, (self._last_primary(), self.pending)))
 
     def was_not_promoted(self, node: str) -> bool:
-        """Whether that node was to be promoted but has not begun its new timeline: it has not accepted any writes."""
+        """Return whether a node was to be promoted but has not begun its new timeline, and so accepted no writes."""
         record = self._read()
         return record.node == node and not self._has_history(node, record.timeline)
 

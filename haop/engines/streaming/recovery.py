@@ -55,7 +55,10 @@ def require_last(members: Members, name: str | None = None) -> str:
 
 
 def require_last_if_primary(members: Members, name: str) -> None:
-    """Like `require_last`, before any start without a primary. Restored data replace the history on purpose."""
+    """Refuse to start a node with a primary's data unless it is known to have all acknowledged writes.
+
+    This applies to any start without a primary. Restored data replace the history on purpose.
+    """
     if members.promotions.last_primaries <= {name} or not members.may_be_primary(name) or members.data.replacing(name):
         return
     with suppress(HaopError):  # unreadable data count as a primary's, which `require_last` refuses
@@ -92,7 +95,7 @@ def repoint_standbys(members: Members, *, but: Collection[str] = ()) -> None:
 
 
 def _has_no_primary(members: Members) -> bool:
-    """Whether no node is primary, or would start as one: the operator may have promoted one since."""
+    """Return whether no node is primary, or would start as one: the operator may have promoted one since."""
     if members.observe().primaries:
         return False
     return not any(members.may_be_primary(node.name) for node in members.spec.nodes)
@@ -151,7 +154,7 @@ def reinstate(members: Members, name: str) -> None:
 
 
 def accepts_writes(node: NodeStatus) -> bool:
-    """Whether a node that was started as the primary accepts writes now.
+    """Return whether a node that was started as the primary accepts writes now.
 
     Raises:
         NoPrimary: it started as a standby.

@@ -20,7 +20,10 @@ _EXITED = {State.STOPPED, State.ABSENT}
 
 
 def rejoin(members: Members, node: str, note: EventCallback) -> None:
-    """Follow the primary if possible, else rewind: the node script decides. Completes a rebuild that was begun."""
+    """Make a node a standby: it follows the primary if possible, else it is rewound, as the node script decides.
+
+    Completes a rebuild that was begun.
+    """
     if members.data.rebuilding(node):
         Rebuild(members, node).run(note)
         return
@@ -41,7 +44,7 @@ def rejoin(members: Members, node: str, note: EventCallback) -> None:
 
 
 def plan_rejoin(members: Members, status: ClusterStatus, node: str) -> Rejoining:
-    """The plan of `rejoin`.
+    """Return how a node would become a standby, and whether that discards writes.
 
     Raises:
         Refused: the node needs a rebuild.
@@ -93,7 +96,7 @@ def _answered_or_exited(members: Members, node: str) -> ClusterStatus | None:
 
 
 def plan_rebuild(members: Members, status: ClusterStatus, node: str) -> str:
-    """The plan of a rebuild, in a sentence; changes nothing.
+    """Return the plan of a rebuild, in a sentence; changes nothing.
 
     Raises:
         Refused: the node is the primary; or the primary has tablespaces, which cannot be cloned next to the old data.
@@ -156,7 +159,7 @@ class Rebuild:
         note(f"streams from {primary}", self._node)
 
     def _start_clone(self, cleanup: ExitStack, note: EventCallback) -> str:
-        """Returns the primary."""
+        """Stop the node and start its clone, unless that is under way; return the primary."""
         status = self._members.observe()
         primary = self._members.primary_for(status, self._node)
         state = status.node(self._node).service.state
@@ -212,7 +215,10 @@ class Rebuild:
         )
 
     def _answers(self) -> bool:
-        """Call after the marker is gone: the node script also restores the old marker before it exits with an error."""
+        """Return whether the node's server answers; raise if the node has exited.
+
+        Call after the marker is gone: the node script also restores the old marker before it exits with an error.
+        """
         self._require_running()
         return isinstance(self._members.observe().node(self._node), Reachable)
 

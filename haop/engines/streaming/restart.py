@@ -24,7 +24,7 @@ _START_SECONDS = 300.0
 
 
 def pending(members: Members, outdated: Collection[str] = ()) -> Restarts:
-    """Everything that needs a restart, on the nodes that answer."""
+    """Return the settings and services that need a restart, on the nodes that answer."""
     changes = {node.name: _pending_on(members, node.name) for node in members.observe().reachable}
     return Restarts(settings=changes, outdated=tuple(outdated))
 
@@ -135,7 +135,10 @@ def _verify_replay(members: Members, standbys: frozenset[str]) -> None:
 def _restart(
     members: Members, name: str, progress: Progress, note: EventCallback = ignore_event, *, is_primary: bool = False
 ) -> None:
-    """Raises `PrimaryChanged` if a failover has given the node another role than the caller expects."""
+    """Restart one node.
+
+    Raises `PrimaryChanged` if a failover has given the node another role than the caller expects.
+    """
     is_outdated = name in members.runtime.create(members.services(), progress.step)  # it may pull an image
     observed = members.observe()
     if is_outdated:

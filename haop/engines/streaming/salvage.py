@@ -93,7 +93,7 @@ def salvage_wal(
 
 
 def history_on_disk(data: Files, name: str, highest: int) -> History:
-    """The timeline of a stopped primary, up to its first position.
+    """Return the timeline of a stopped primary, up to its first position.
 
     Raises:
         HaopError: its control file cannot be read.
@@ -109,7 +109,7 @@ def _reason(error: HaopError | OSError) -> str:
 
 
 def _await_receiver(connection: BoundedConnection, at: StandbyPosition, end: Lsn) -> StandbyPosition:
-    """The standby's position once its WAL receiver has written everything that had arrived."""
+    """Return the standby's position once its WAL receiver has written everything that had arrived."""
     since = SYSTEM_CLOCK.monotonic()
     while at.received < end and at.receiving and SYSTEM_CLOCK.monotonic() - since < _RECEIVING_SECONDS:
         SYSTEM_CLOCK.sleep(0.005)
@@ -145,7 +145,7 @@ def _await_replay(connection: BoundedConnection, result: Salvage, reached: Lsn, 
 
 
 def _last_primary(data: Files, dead: Sequence[str], at: StandbyPosition, highest: int) -> tuple[str, int, str]:
-    """The last primary, the timeline of its data, and why the data of other nodes are unreadable.
+    """Return the last primary, the timeline of its data, and why the data of other nodes are unreadable.
 
     Raises:
         _UnreadableError: there is none, or its data are unreadable.
@@ -171,7 +171,7 @@ def _last_primary(data: Files, dead: Sequence[str], at: StandbyPosition, highest
 
 
 def _timeline(data: Files, name: str, at: StandbyPosition, highest: int) -> int:
-    """The timeline of a primary's data: from its WAL files if possible, because the control file lags."""
+    """Return the timeline of a primary's data: from its WAL files if possible, because the control file lags."""
     timeline = _newest_timeline(data, name, at.timeline, highest)
     current = WalLayout(system=at.system, segment=at.segment, page=at.page, timeline=at.timeline, forks=at.forks)
     if timeline > at.timeline or data.has_file(name, _WAL / current.name(at.received.position // at.segment)):
@@ -180,7 +180,7 @@ def _timeline(data: Files, name: str, at: StandbyPosition, highest: int) -> int:
 
 
 def _newest_timeline(data: Files, name: str, timeline: int, highest: int) -> int:
-    """The last timeline with a history file on that node; it may lack those of timelines in between."""
+    """Return the last timeline with a history file on that node; it may lack those of timelines in between."""
     newest = timeline
     while timeline < max(highest, newest + 1):
         timeline += 1
@@ -190,7 +190,7 @@ def _newest_timeline(data: Files, name: str, timeline: int, highest: int) -> int
 
 
 def _layout(data: Files, node: str, timeline: int, at: StandbyPosition) -> WalLayout:
-    """The layout of the dead primary's WAL.
+    """Return the layout of the dead primary's WAL.
 
     Raises:
         HaopError: its history file is missing, or its timeline does not continue that of the standby.

@@ -33,7 +33,10 @@ class Switchover:
     """One switchover. If it fails before the standby is promoted, the old primary is reinstated."""
 
     def __init__(self, members: Members, to: str | None, *, is_restart: bool = False) -> None:
-        """With `is_restart` the old primary starts with the current `haop.toml`; else nothing is applied."""
+        """Prepare a switchover to `to`, or to the best standby.
+
+        With `is_restart` the old primary starts with the current `haop.toml`; else nothing is applied.
+        """
         self._is_restart = is_restart
         self._members = members
         self._runtime = members.runtime
@@ -185,7 +188,7 @@ class Switchover:
             raise HaopError(f"{self.plan.old} was started again before it was fenced")
 
     def _last_record(self) -> Lsn:
-        """The position of the shutdown checkpoint, the primary's last WAL record."""
+        """Return the position of the shutdown checkpoint, the primary's last WAL record."""
         if (last := shutdown_checkpoint(self._members, self.plan.old)) is None:
             raise HaopError(
                 f"{self.plan.old} did not stop cleanly, and was killed after {_STOP_SECONDS} s without progress"
@@ -211,7 +214,7 @@ class Switchover:
 
 
 def _refusal(error: HaopError) -> Refused:
-    """For an error before the primary was asked to stop."""
+    """Return the refusal for an error that came before the primary was asked to stop."""
     return Refused(
         f"switchover not started: {error.message}",
         hint=Hint(f"nothing was changed; {error.hint or 'haop status'}", includes=[error.hint]),

@@ -58,7 +58,7 @@ class Primary(Protocol):
     """The operations on a primary that are needed here."""
 
     def set_synchronous(self, names: Collection[str]) -> None:
-        """Make commits wait for these; see `quorum`. Takes effect soon after."""
+        """Make commits wait for these standbys; see `quorum`. Takes effect soon after."""
 
     def sync_state(self) -> SyncState:
         """Query the WAL senders, then the flushed position."""
@@ -86,7 +86,9 @@ class SyncStandbys:
         steady: float = STEADY_SECONDS,
         degrade: float = DEGRADE_SECONDS,
     ) -> tuple[str, ...]:
-        """Make the changes that are due now. Call it again about a second later.
+        """Add streaming standbys to the primary's synchronous standbys, and remove lost ones, as far as is due.
+
+        Call it again about a second later.
 
         Args:
             status: as just observed.
@@ -137,7 +139,7 @@ class SyncStandbys:
         return (*changes, *self._record_confirmed(primary, current))
 
     def complete(self, status: ClusterStatus, expected: Collection[str]) -> bool:
-        """Whether every streaming standby that can be synchronous is, and has every acknowledged write.
+        """Return whether every streaming standby that can be synchronous is, and has every acknowledged write.
 
         Args:
             status: as observed for the last `reconcile`.
@@ -151,7 +153,7 @@ class SyncStandbys:
         return wanted & streaming <= self._names - unconfirmed_standbys.names(self._project)
 
     def _others(self, primary: str | None) -> list[str]:
-        """The standbys, and the archive, that may become synchronous."""
+        """Return the standbys, and the archive, that may become synchronous."""
         spec = self._project.spec
         standbys = [node.name for node in spec.nodes if node.name != primary]
         return [*(standbys if spec.durability is Durability.SYNC else []), *([ARCHIVE] if spec.zero_loss else [])]
@@ -166,14 +168,20 @@ class SyncStandbys:
         self._targets: dict[str, Lsn | None] = {}
 
     def _is_streaming(self, status: ClusterStatus, name: str) -> bool:
-        """Whether a standby streams. The primary's view suffices if the standby confirms WAL but is unreachable."""
+        """Return whether a standby streams.
+
+        The primary's view suffices if the standby confirms WAL but is unreachable.
+        """
         sender = status.sender(name)
         if sender is None or sender.state != "streaming":
             return False
         return _streams(status, name) or _has_flushed(sender, self._lsn)
 
     def _has_caught_up(self, status: ClusterStatus, primary: Reachable, name: str) -> bool:
-        """Whether a standby has flushed the primary's WAL up to the previous call, so commits will not wait long."""
+        """Return whether a standby has flushed the primary's WAL up to the previous call.
+
+        Commits will then not wait long.
+        """
         sender = status.sender(name)
         return _streams(status, name) and sender is not None and _has_flushed(sender, self._lsn or primary.server.lsn)
 
@@ -220,7 +228,7 @@ class SyncStandbys:
             unconfirmed_standbys.bound(self._project, removed, primary.server.timeline, state.lsn)
 
     def _has_all_writes(self, name: str, state: SyncState) -> bool:
-        """Whether a synchronous standby has every acknowledged write.
+        """Return whether a synchronous standby has every acknowledged write.
 
         This takes three calls. The processes of the primary learn of a changed setting one after the other. Once the
         standby's WAL sender and the checkpointer both know it, all later commits wait: the standby is complete when it
@@ -290,7 +298,10 @@ def _display_name(name: str) -> str:
 
 
 def _streams(status: ClusterStatus, name: str) -> bool:
-    """Whether a standby streams. The archive has no server to query, so only the primary's view counts for it."""
+    """Return whether a standby streams.
+
+    The archive has no server to query, so only the primary's view counts for it.
+    """
     if name != ARCHIVE:
         return status.streams(name)
     sender = status.sender(name)
@@ -302,7 +313,7 @@ def _has_flushed(sender: Sender, lsn: Lsn | None) -> bool:
 
 
 def _names_in(setting: str) -> set[str]:
-    """The names in a value of `synchronous_standby_names`, and its keywords.
+    """Return the names in a value of `synchronous_standby_names`, and its keywords.
 
     >>> sorted(_names_in('ANY 1 ("db-2", "db3")')), _names_in(""), sorted(_names_in("FIRST 1 (db2)"))
     (['1', 'ANY', 'db-2', 'db3'], set(), ['1', 'FIRST', 'db2'])

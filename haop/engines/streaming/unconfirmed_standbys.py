@@ -32,7 +32,9 @@ class Unconfirmed:
 
 
 def confirmations(project: Project, primaries: frozenset[str]) -> Confirmations:
-    """The record as the promotion rule needs it; `primaries` are the last primary, or those that may have been.
+    """Return which standbys have confirmed the acknowledged writes, as the promotion rule needs it.
+
+    `primaries` are the last primary, or the nodes that may have been.
 
     While a standby is recorded as confirmed, every commit waits for one of the standbys. Any of these may be the one,
     except a standby that was removed: it has confirmed nothing after the position that the primary had then.
@@ -55,12 +57,12 @@ def confirmations(project: Project, primaries: frozenset[str]) -> Confirmations:
 
 
 def names(project: Project) -> frozenset[str]:
-    """The nodes, and the archive, that may lack writes; empty if commits wait for no other server."""
+    """Return the nodes, and the archive, that may lack writes; empty if commits wait for no other server."""
     return frozenset(read(project))
 
 
 def read(project: Project) -> Mapping[str, Unconfirmed]:
-    """The unconfirmed standbys, each with the time and the position at which the primary stopped waiting for it."""
+    """Return the unconfirmed standbys, each with the time and LSN at which the primary stopped waiting for it."""
     if not project.spec.synchronous:
         return {}
     record = _read(project)
@@ -129,7 +131,7 @@ def doubt(project: Project, primary: str) -> None:
 
 
 def confirmed(project: Project) -> frozenset[str]:
-    """The nodes, and the archive, that are recorded as having every acknowledged write."""
+    """Return the nodes, and the archive, that are recorded as having every acknowledged write."""
     return _read(project).confirmed
 
 
@@ -187,7 +189,7 @@ class _Record:
 
 
 def _nodes(project: Project, record: _Record) -> list[str]:
-    """Those of `haop.toml`, and those that were removed from it: they may have confirmed the last commits."""
+    """Return the nodes of `haop.toml`, and recorded ones that it has lost: they may have confirmed the last commits."""
     recorded = sorted({*record.confirmed, *record.unconfirmed} - {ARCHIVE})
     return [*dict.fromkeys([*(node.name for node in project.spec.nodes), *recorded])]
 

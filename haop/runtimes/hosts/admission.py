@@ -21,18 +21,18 @@ from haop.system.waiting import wait_until
 _RELOAD_SECONDS = 15.0  # two of Patroni's loops, plus a margin
 
 
-def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> Admitted:
-    """The addresses that the nodes should allow, with the current ones of this machine and of the reachable hosts.
+def wanted(project: Project, stacks: Mapping[str, HostStack], container_networks: Sequence[str] = ()) -> Admitted:
+    """Return the addresses that the nodes should allow, with the current ones of this machine and reachable hosts.
 
     Args:
         project: the cluster's project.
         stacks: the cluster's hosts.
-        guests: networks of this machine's containers, allowed until its next `haop up`.
+        container_networks: networks of this machine's containers, allowed until its next `haop up`.
 
     Raises:
         HostUnreachable: no host answers.
     """
-    lists, own, sources = list[Admitted](), {*guests}, dict[str, set[str]]()
+    lists, own, sources = list[Admitted](), {*container_networks}, dict[str, set[str]]()
 
     def collect(stack: HostStack) -> None:
         _ = stack.containers.client  # fails early, so that an unreachable host is not queried again
@@ -44,9 +44,12 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[s
     return admission.merged(lists, {**sources, _operator(project): own}, project.spec.hosts, _mark(project))
 
 
-def converge(project: Project, stacks: Mapping[str, HostStack], guests: Sequence[str] = ()) -> None:
-    """Write the result of `wanted` to the nodes on reachable hosts, and reload the running nodes."""
-    hosts, admitted = project.spec.hosts, admission.without_revoked(wanted(project, stacks, guests), _mark(project))
+def converge(project: Project, stacks: Mapping[str, HostStack], container_networks: Sequence[str] = ()) -> None:
+    """Allow this machine and the hosts in `pg_hba.conf` of the reachable nodes, and reload the running nodes."""
+    hosts, admitted = (
+        project.spec.hosts,
+        admission.without_revoked(wanted(project, stacks, container_networks), _mark(project)),
+    )
 
     def write(stack: HostStack) -> None:
         for node in _created(project, stack):
@@ -69,13 +72,13 @@ def _mark(project: Project) -> str:
 
 
 def _operator(project: Project) -> str:
-    """The key of this folder on this machine: two machines may have one name."""
+    """Return the key of this folder on this machine: two machines may have one name."""
     identity = f"{platform.node()}:{project.root}:{project.root.stat().st_ino}"
     return f"operator {hashlib.sha256(identity.encode()).hexdigest()[:12]}"
 
 
 def _created(project: Project, stack: HostStack) -> list[str]:
-    """The nodes of a host that have a container."""
+    """Return the nodes of a host that have a container."""
     names = (node.name for node in project.spec.nodes if node.host == stack.host.name)
     return [name for name in names if stack.containers.inspect(name)]
 

@@ -16,7 +16,10 @@ from haop.state.core.runtimes import DEPLOYED_HOSTS, DeployedHosts
 
 
 def read(project: Project) -> DeployedHosts:
-    """The recorded deployment. Without the file, the audit trail shows whether a release has started the cluster."""
+    """Return the recorded deployment.
+
+    Without the file, the audit trail shows whether a release has started the cluster.
+    """
     return DEPLOYED_HOSTS.read(project) or DeployedHosts(
         has_database=legacy.was_started_over_hosts(
             event.action for event in project.newest_events() if event.outcome == "done"
@@ -53,7 +56,7 @@ class OrphanFinder:
         self._former: dict[HostSpec, HostStack] = {}
 
     def find(self) -> Sequence[Orphan]:
-        """The orphans on the reachable hosts."""
+        """Return the orphans on the reachable hosts."""
         found: list[Orphan] = []
         on_each(self._stacks, lambda stack: found.extend(self._on(stack)))
         for stack in self._other_machines():
@@ -79,7 +82,7 @@ class OrphanFinder:
         write(self._project, read(self._project).without(unreachable))
 
     def _was_moved(self, former: HostSpec, known: DeployedHosts) -> bool:
-        """Whether a host has a new address: haop has never deployed there, but it has volumes of the cluster."""
+        """Return whether a host has a new address: haop has never deployed there, but it has volumes of the cluster."""
         current = self._stacks.get(former.name)
         is_new = current and current.host.docker not in {host.docker for host in known.hosts}
         return bool(current and is_new and _volumes(current) and _volumes(self._former[former]) is None)
@@ -90,7 +93,7 @@ class OrphanFinder:
         return [self._former.setdefault(host, HostStack(self._project, self._identity, host)) for host in hosts]
 
     def _other_machines(self) -> Sequence[HostStack]:
-        """The former hosts that answer and have volumes, except a host of `haop.toml` under its former address.
+        """Return the former hosts that answer and have volumes, except a host of `haop.toml` under its former address.
 
         Engines of cloned machines have the same ID; only the creation time of a volume distinguishes them.
         """
@@ -103,7 +106,7 @@ class OrphanFinder:
         return [stack for stack in others if not self._may_be_current(stack.host)]
 
     def _may_be_current(self, former: HostSpec) -> bool:
-        """Whether a host of `haop.toml` with its name or address does not answer, and so cannot be compared."""
+        """Return whether a host of `haop.toml` with its name or address does not answer, and so cannot be compared."""
         similar = (
             each
             for each in self._stacks.values()
@@ -139,7 +142,7 @@ class OrphanFinder:
 
 
 def _volumes(stack: HostStack) -> frozenset[tuple[str, str]] | None:
-    """The cluster's volumes on a host, each with the time of its creation; None if the host does not answer."""
+    """Return the cluster's volumes on a host, each with the time of its creation; None if the host does not answer."""
     from haop.docker import orphans  # noqa: PLC0415 - see above
 
     try:

@@ -16,7 +16,7 @@ _PROGRAM = ("/opt/patroni/bin/python", "/opt/haop/fault.py")
 
 
 def obstacle(stack: HostStack) -> str | None:
-    """Why this host cannot be partitioned from this machine; None if it can."""
+    """Return why this host cannot be partitioned from this machine; None if it can."""
     if ssh.ssh_port(stack.host) is None:
         return f"{stack.host.name} is this machine: its clients here would not notice; run the drill on another one"
     return None
@@ -72,14 +72,14 @@ def clear(stack: HostStack) -> None:
 
 
 def is_active(stack: HostStack) -> bool:
-    """Whether a drill's fault is active on the host."""
+    """Return whether a drill's fault is active on the host."""
     found = stack.containers.inspect(FAULT)
     return bool(found and found["State"]["Running"])
 
 
 @dataclass(frozen=True, slots=True)
 class HostFaults:
-    """Implements `Machines`, and network partitions. Each fault expires after a minute."""
+    """Injects failures of hosts and network partitions, for drills. Each fault expires after a minute."""
 
     _stacks: Mapping[str, HostStack]
     _stack: Callable[[str], HostStack]  # the host of a service
@@ -99,7 +99,10 @@ class HostFaults:
         inject(self._stack(name), name, cut=self._peers(name), sends=True)
 
     def interrupt(self, names: Sequence[str]) -> None:
-        """On each host, a helper with the image of one of its nodes restarts the services."""
+        """Kill services until the fault expires.
+
+        On each host, a helper with the image of one of its nodes restarts the services.
+        """
         for stack in self._stacks.values():
             if here := [name for name in names if self._stack(name) is stack]:
                 inject(stack, self._nodes_of(stack)[0], kill=here)
@@ -116,5 +119,5 @@ class HostFaults:
         clear(self._stack(name))
 
     def _peers(self, name: str) -> Sequence[str]:
-        """The addresses of the other hosts."""
+        """Return the addresses of the other hosts."""
         return [stack.host.address for stack in self._stacks.values() if stack is not self._stack(name)]

@@ -1,7 +1,7 @@
-"""The endpoint as a service of an application's Compose project, on any host and on this machine.
+"""The endpoint as the adopted service of an application's Compose project, on any host and on this machine.
 
 The application's project creates and removes those containers. haop keeps their files in a volume, so
-each copy of the application learns of new hosts and passwords, whoever runs `haop up`.
+each instance of the application learns of new hosts and passwords, whoever runs `haop up`.
 """
 
 from collections.abc import Callable, Mapping
@@ -29,7 +29,10 @@ _SCRIPT_SUFFIXES = {".sh", ".lua"}
 
 
 def stored_configuration(cluster: str) -> bytes | None:
-    """The `haop.toml` in this machine's volume of that cluster. It names the hosts, which have the other files."""
+    """Return the `haop.toml` in this machine's volume of that cluster.
+
+    It names the hosts, which have the other files.
+    """
     from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
     from haop.docker.containers import Containers  # noqa: PLC0415 - see above
 
@@ -38,7 +41,7 @@ def stored_configuration(cluster: str) -> bytes | None:
 
 
 class Guests:
-    """The Docker engines on which the application may run."""
+    """The adopted service on each Docker engine on which the application may run."""
 
     def __init__(self, project: Project, stacks: Mapping[str, HostStack]) -> None:
         self._project = project
@@ -46,7 +49,7 @@ class Guests:
         self._stacks = stacks
 
     def provide(self, service: Service, *, only_here: bool = False) -> None:
-        """Write the volume on each host that answers, and on this machine if it has one.
+        """Write the adopted service's volume on each host that answers, and on this machine if it has one.
 
         With `only_here`, just see to it that this machine has one: the folder may be older than what the hosts have.
         """
@@ -73,12 +76,12 @@ class Guests:
             write(self.local)
 
     def states(self) -> Mapping[str, bool]:
-        """The machines that have a container of the service, and whether it runs."""
+        """Return whether the adopted service runs, for each machine that has its container."""
         found: dict[str, bool] = {}
 
-        def look(place: str) -> None:
-            if container := self._engine(place).inspect(self._name):
-                found[place] = container["State"]["Running"] and not container["State"]["Restarting"]
+        def look(machine: str) -> None:
+            if container := self._engine(machine).inspect(self._name):
+                found[machine] = container["State"]["Running"] and not container["State"]["Restarting"]
 
         with tolerated("an endpoint on a host may be overlooked"), suppress(HostUnreachable):
             on_each(self._stacks, lambda stack: look(stack.host.name))
@@ -87,26 +90,26 @@ class Guests:
         return dict(sorted(found.items()))
 
     def running(self) -> Mapping[str, "Containers"]:
-        """The engines on which the service runs, by the name of their machine."""
-        return {place: self._engine(place) for place, is_running in self.states().items() if is_running}
+        """Return the containers of each machine on which the adopted service runs, by the machine's name."""
+        return {machine: self._engine(machine) for machine, is_running in self.states().items() if is_running}
 
     def scripts(self, service: Service) -> Mapping[str, Callable[..., str]]:
-        """For each of these machines, a function that runs a command of the service's script."""
-        return {place: partial(run_script, containers, service) for place, containers in self.running().items()}
+        """Return a function that runs the service's script, for each machine on which the adopted service runs."""
+        return {machine: partial(run_script, containers, service) for machine, containers in self.running().items()}
 
-    def address(self, place: str) -> str:
-        """Of the service's container, on that machine."""
-        found = self._engine(place).inspect(self._name)
+    def address(self, machine: str) -> str:
+        """Return the IP address of the adopted service's container on a machine."""
+        found = self._engine(machine).inspect(self._name)
         networks = found["NetworkSettings"]["Networks"].values() if found else ()
         if not (addresses := [each["IPAddress"] for each in networks if each["IPAddress"]]):
-            raise HaopError(f"the endpoint does not run on {place}")
+            raise HaopError(f"the endpoint does not run on {machine}")
         return str(addresses[0])
 
-    def _engine(self, place: str) -> "Containers":
-        return self.local if place == HERE else self._stacks[place].containers
+    def _engine(self, machine: str) -> "Containers":
+        return self.local if machine == HERE else self._stacks[machine].containers
 
     def delete(self) -> None:
-        """Remove the containers, and the volumes with the passwords."""
+        """Remove the adopted service's containers, and its volumes with the passwords."""
 
         def remove(containers: "Containers") -> None:
             from haop.docker import helpers  # noqa: PLC0415 - see above
@@ -121,7 +124,7 @@ class Guests:
 
     @cached_property
     def local(self) -> "Containers":
-        """The engine of this machine."""
+        """The containers of this machine's Docker engine."""
         from haop.docker.containers import Containers  # noqa: PLC0415 - see above
 
         return Containers(
@@ -134,7 +137,10 @@ class Guests:
         return self._spec.application.hosts_endpoint.name
 
     def _has_own_volume(self) -> bool:
-        """Whether this machine is no host, and has been given the service. An operator's machine needs no Docker."""
+        """Return whether this machine is no host, and has been given the service.
+
+        An operator's machine needs no Docker.
+        """
         from haop.docker import volumes  # noqa: PLC0415 - see above
 
         with suppress(HaopError):  # without Docker it has no volume

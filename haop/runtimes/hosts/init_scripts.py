@@ -46,7 +46,7 @@ def provide(project: Project, stacks: Mapping[str, HostStack]) -> None:
 
 
 def failure(project: Project, containers: "Containers", node: str) -> str | None:
-    """Why a node could not initialise a new cluster; None if it has not failed, or has data."""
+    """Return why a node could not initialise a new cluster; None if it has not failed, or has data."""
     if not containers.inspect(node) or not containers.files.size(node, FAILURE) or _has_data(project, containers, node):
         return None
     return (containers.files.read(node, FAILURE) or b"").decode(errors="replace").strip()

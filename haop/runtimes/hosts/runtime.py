@@ -57,12 +57,12 @@ class HostsRuntime(Runtime):
 
     @property
     def tls(self) -> bool:
-        """True: every build of the official image supports TLS."""
+        """Whether the servers support TLS; every build of the official image does."""
         return True
 
     @property
     def remark(self) -> str | None:
-        """None: `haop status` shows everything."""
+        """The remark for the operator before a start: None, because `haop status` shows everything."""
         return None
 
     @property
@@ -71,17 +71,17 @@ class HostsRuntime(Runtime):
         return admission.configured_networks(self._hosts)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
-        """The address of the node's host, and the node's port."""
+        """Return the address of the node's host, and the node's port."""
         return Endpoint(self._stack(name).host.address, self._spec.node(name).port)
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
-        """A Compose file for each host, and the folders that images are built from."""
+        """Return a Compose file for each host, and the folders that images are built from."""
         from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
 
         return rendering.hosts(self._spec, self._by_host(services()))
 
     def provide(self, services: Mapping[str, Service]) -> None:
-        """Nothing: `create` writes the files, once the containers exist."""
+        """Do nothing: `create` writes the services' secrets, once the containers exist."""
 
     def check(self, settings: str) -> None:
         """Refuse an unusable Compose, names that another cluster has, and bad settings. Skips unreachable hosts."""
@@ -104,12 +104,15 @@ class HostsRuntime(Runtime):
             raise Refused(shared_files.BEHIND, hint=shared_files.TAKE_OVER)
 
     def check_image(self) -> None:
-        """Skips unreachable hosts."""
+        """Refuse an image of another major version than `haop.toml` names, on the reachable hosts."""
         stacks = {name: stack for name, stack in self._stacks.items() if self._nodes_of(stack)}
         on_each(stacks, lambda stack: preflight.check_image(self._spec, stack.containers))
 
     def check_programs(self, settings: str, step: Step) -> None:
-        """On the reachable hosts that have the image; `build` pulls it."""
+        """Refuse a wrong major version, and settings that PostgreSQL rejects, on reachable hosts with the image.
+
+        `build` pulls the image.
+        """
         self.check_image()
         on_each(self._stacks, lambda each: preflight.check_settings(each.containers, node_image(self._spec), settings))
 
@@ -196,7 +199,7 @@ class HostsRuntime(Runtime):
         shared_configuration.write(self._project)
 
     def former_host(self, name: str) -> str | None:
-        """The host on which a sidecar still runs, although `haop.toml` gives it another one."""
+        """Return the host on which a sidecar still runs, although `haop.toml` gives it another one."""
         found = list[str]()
 
         def look(stack: HostStack) -> None:
@@ -207,22 +210,22 @@ class HostsRuntime(Runtime):
         return next((host for host in found if host != self._spec.host_of(name)), None)
 
     def has_tunnel_users(self) -> bool:
-        """Whether an endpoint runs that was created for tunnels; it needs them until it is replaced."""
+        """Return whether an endpoint runs that was created for tunnels; it needs them until it is replaced."""
         for name in filter(self._exists, (f"{PROXY}{host}" for host in self._stacks)):
             found = self._stack(name).containers.inspect(name)
             if found and any(each.startswith("HAOP_TUNNEL_OFFSET=") for each in found["Config"]["Env"]):
                 return True
         return False
 
-    def admit(self, guests: Sequence[str] = ()) -> None:
+    def admit(self, container_networks: Sequence[str] = ()) -> None:
         """Allow this machine, and these networks of its containers, in the nodes' `pg_hba.conf`."""
-        host_admission.converge(self._project, self._stacks, guests)
+        host_admission.converge(self._project, self._stacks, container_networks)
 
     def await_access_rules(self, node: str) -> None:
         host_admission.await_rules(self._project, self._stack(node), node)
 
     def admitted(self) -> admission.Admitted:
-        """The addresses that the nodes allow, with the current one of this machine."""
+        """Return the addresses that the nodes allow, with the current one of this machine."""
         return host_admission.wanted(self._project, self._stacks)
 
     def write_files(self, service: Service) -> None:
@@ -230,7 +233,7 @@ class HostsRuntime(Runtime):
         self._stack(service.name).provide(service)
 
     def has_current_code(self, name: str) -> bool:
-        """Whether a service that runs haop's code has that of this version."""
+        """Return whether a service that runs haop's code has that of this version."""
         return self._stack(name).has_current_code(name)
 
     def amend(self, name: str, file: str, change: Callable[[str], str]) -> None:
@@ -246,7 +249,10 @@ class HostsRuntime(Runtime):
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """Runs on the service's host; the result is sent to a node on another one."""
+        """Run a service's script in a temporary container on its host, and yield its output.
+
+        Restored data for a node on another host are sent there.
+        """
         stack = self._stack(service.name)
         folders = {f"{self._spec.name}_{service.name}-files": "/etc/haop"}
         if node and self._stack(node) is not stack:
@@ -264,7 +270,7 @@ class HostsRuntime(Runtime):
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
-        """Runs in a temporary container on the node's host."""
+        """Run a job in a temporary container on the node's host, and yield its output."""
         programs = {"HAOP_BINDIR": f"/usr/lib/postgresql/{self._spec.postgres}/bin"}  # an image may have several
         return scripts.run_job(
             self._stack(node).containers,
@@ -278,14 +284,17 @@ class HostsRuntime(Runtime):
         )
 
     def refresh(self, names: Sequence[str]) -> None:
-        """Nothing: the engine reloads the services."""
+        """Do nothing about new secrets: the replication engine reloads the services."""
 
     def orphans(self) -> Sequence[str]:
-        """Orphans with data on the reachable hosts. A node's leftover on its former host is named `NODE@ADDRESS`."""
+        """Return the services with data on the reachable hosts that `haop.toml` no longer puts there.
+
+        A node's leftover on its former host is named `NODE@ADDRESS`.
+        """
         return sorted(self.name_of(orphan) for orphan in self.orphan_finder.find() if orphan.has_data)
 
     def name_of(self, orphan: Orphan) -> str:
-        """The name by which `state`, `stop` and `remove` address an orphan."""
+        """Return the name by which `state`, `stop` and `remove` address an orphan."""
         named = {*self._spec.sidecars, *(node.name for node in self._spec.nodes)}
         is_taken = (
             not orphan.has_data
@@ -307,7 +316,7 @@ class HostsRuntime(Runtime):
             orphans.remove(stack.containers, self._spec.name, volume)
 
     def state(self, name: str) -> ServiceState:
-        """The state from the host's Docker; `unknown`, with the reason, if the host does not answer."""
+        """Return the state from the host's Docker; `unknown`, with the reason, if the host does not answer."""
         stack, name = self._stack(name), service_of(name)
         containers = stack.containers
         try:
@@ -333,7 +342,10 @@ class HostsRuntime(Runtime):
         return replace(logs.stopped_state(state, image), state=State.STOPPED if has_data else State.ABSENT)
 
     def _has_database(self, stack: HostStack, name: str) -> bool:
-        """`haop down` removes the containers and keeps the volumes: a container that never ran may have data."""
+        """Return whether a service is a node whose volume has a data directory.
+
+        `haop down` removes the containers and keeps the volumes: a container that never ran may have data.
+        """
         version = PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
         return name in self._nodes_of(stack) and stack.containers.files.size(name, version) is not None
 
@@ -370,7 +382,7 @@ class HostsRuntime(Runtime):
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
-        """The containers' logs, of the hosts that answer."""
+        """Yield the containers' logs, of the hosts that answer."""
         present = {name: self._stack(name).containers for name in names if self._exists(name)}
         if newest_first:
             for name, containers in present.items():
@@ -379,19 +391,19 @@ class HostsRuntime(Runtime):
             yield from logs.merged(present, follow=follow, since=since)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
-        """Unsupported: no guard runs over several hosts."""
+        """Raise an error: exits are not observed, because no guard runs over several hosts."""
         raise HaopError("exits over several hosts are not observed", hint="haop status")
 
     def frozen(self, name: str) -> bool:
-        """False: the node runs on another machine's kernel."""
+        """Return False: whether a node is frozen is known only to another machine's kernel."""
         return False
 
     def still_runs(self, name: str) -> bool:
-        """False: see `frozen`."""
+        """Return False: whether a process still runs is known only to another machine's kernel."""
         return False
 
     def unexpected_exits(self) -> Sequence[LastExit]:
-        """From the containers' last exits, on the hosts that answer."""
+        """Return each node's last exit if it was unexpected, on the hosts that answer."""
         names = filter(self._exists, (node.name for node in self._spec.nodes))
         found = ((name, self._stack(name).containers.inspect(name)) for name in names)
         return [last for name, container in found if container and (last := logs.unexpected_exit(name, container))]
@@ -420,14 +432,17 @@ class HostsRuntime(Runtime):
             raise Degraded(f"{', '.join(unreachable)} did not answer: {what}", hint="run it again once it answers")
 
     def _exists(self, name: str) -> bool:
-        """Whether the service has a container; False if its host does not answer."""
+        """Return whether the service has a container; False if its host does not answer."""
         with suppress(HostUnreachable):
             return self._stack(name).containers.inspect(name) is not None
         return False
 
     @contextmanager
     def reverse_tunnel(self, server: Endpoint) -> Iterator[Endpoint]:
-        """Uses `ssh -R`: on each host, the same port on loopback leads to the server."""
+        """Expose a server of this machine to the nodes while the context is open; yield the address that they use.
+
+        Uses `ssh -R`: on each host, the same port on loopback leads to the server.
+        """
         taken = [node.name for node in self._spec.nodes if node.port == server.port]
         if taken and any(host.listen_address == ALL_ADDRESSES for host in self._hosts.machines):
             hint = "write the IP addresses of the hosts into haop.toml, or choose other ports"
@@ -439,11 +454,11 @@ class HostsRuntime(Runtime):
             yield Endpoint("127.0.0.1", server.port)
 
     def has_newer_secrets(self) -> bool:
-        """Whether an operator has changed `.env` on another machine."""
+        """Return whether an operator has changed `.env` on another machine."""
         return shared_files.is_behind(self._project, self._shared())
 
     def _shared(self) -> SharedFiles | None:
-        """The newest `.env` and certificate authority that the hosts have."""
+        """Return the newest `.env` and certificate authority that the hosts have."""
         found: list[SharedFiles] = []
 
         def fetch(stack: HostStack) -> None:
@@ -466,7 +481,7 @@ class HostsRuntime(Runtime):
         return faults.HostFaults(self._stacks, self._stack, self._nodes_of)
 
     def _stack(self, name: str) -> HostStack:
-        """The host of a service, also of one that haop.toml no longer names."""
+        """Return the host of a service, also of one that haop.toml no longer names."""
         return self._found.get(name) or self._stacks[self._spec.host_of(name)]
 
     def _nodes_of(self, stack: HostStack) -> Sequence[str]:

@@ -11,8 +11,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from haop.errors import HaopError, Refused
-from haop.project import ENV, Project, shared_configuration
-from haop.project import applied as applied_copy
+from haop.project import ENV, Project, applied, shared_configuration
 from haop.runtimes.hosts.stack import FILES, HostStack, packed
 from haop.state.core.configuration import CERTIFICATE, PRIVATE_KEY, TLS_FOLDER
 from haop.state.core.runtimes import SHARED_FILES, SharedFiles
@@ -25,7 +24,7 @@ _DOCUMENT = "operator.json"
 
 
 def fetch(stack: HostStack, node: str) -> SharedFiles | None:
-    """The copy that is stored with a node; None if the node has no container yet.
+    """Return the `.env` and certificate authority that are stored with a node; None if it has no container yet.
 
     Raises:
         HaopError: the host does not answer.
@@ -35,15 +34,18 @@ def fetch(stack: HostStack, node: str) -> SharedFiles | None:
 
 
 def with_applied_env(project: Project) -> Project:
-    """The project with the `.env` that etcd names as applied, from the first host that has it. Writes nothing."""
-    if not (applied := shared_configuration.read(project)):
+    """Return the project with the `.env` that etcd names as applied, from the first host that has it.
+
+    Writes nothing.
+    """
+    if not (configuration := shared_configuration.read(project)):
         return project
     for node in project.spec.nodes:
         host = project.spec.hosts.host(project.spec.host_of(node.name))
         with suppress(HaopError):  # `haop status` reports the host, and a password that does not work
             if shared := fetch(HostStack(project, None, host), node.name):
                 fetched = replace(project, env=shared.files[ENV])
-                if applied.env_in(fetched):
+                if configuration.env_in(fetched):
                     return fetched
     return project
 
@@ -75,7 +77,7 @@ def resolve_version(project: Project, newest: SharedFiles | None) -> None:
     own, known = _own(project), SHARED_FILES.read(project)
     if newest and newest.files == own:
         # An older file in the folder would otherwise count as a change of the newest one.
-        if not project.is_applied or applied_copy.env_path(project) == project.root / ENV:
+        if not project.is_applied or applied.env_path(project) == project.root / ENV:
             _remember(project, newest)
         return
     if is_behind(project, newest):
@@ -85,7 +87,7 @@ def resolve_version(project: Project, newest: SharedFiles | None) -> None:
 
 
 def is_behind(project: Project, newest: SharedFiles | None) -> bool:
-    """Whether the hosts have other files than this folder, and it was not this folder that changed."""
+    """Return whether the hosts have other files than this folder, and it was not this folder that changed."""
     if not newest or newest.files == _own(project):
         return False
     known = SHARED_FILES.read(project)
@@ -93,7 +95,7 @@ def is_behind(project: Project, newest: SharedFiles | None) -> bool:
 
 
 def share(stack: HostStack, project: Project, node: str) -> None:
-    """Store the files with a node, unless its copy is current."""
+    """Store `.env` and the certificate authority with a node, unless it has the current ones."""
     shared = SHARED_FILES.read(project) or SharedFiles(1, _own(project))
     if shared.files == _own(project) and fetch(stack, node) != shared:  # else this folder knows only older ones
         stack.containers.files.put(node, FILES, packed({_DOCUMENT: json.dumps(asdict(shared))}, 0))

@@ -39,7 +39,7 @@ _SOURCES_SCRIPT = (
 
 
 def engine(host: HostSpec) -> str:
-    """The address of the host's Docker engine, as the SDK wants it.
+    """Return the address of the host's Docker engine, as the SDK wants it.
 
     Raises:
         HostUnreachable: ssh cannot connect, or does not get through to the engine; with the reason.
@@ -59,7 +59,7 @@ def engine(host: HostSpec) -> str:
 
 
 def of_context(name: str) -> str:
-    """The engine address of a Docker context.
+    """Return the engine address of a Docker context.
 
     Raises:
         Refused: there is no such context, or it uses neither ssh nor a Unix socket.
@@ -95,13 +95,13 @@ def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
 
 
 def is_this_machine(host: HostSpec) -> bool:
-    """Whether haop runs on that host, also if it reaches its Docker engine through ssh."""
+    """Return whether haop runs on that host, also if it reaches its Docker engine through ssh."""
     addresses = resolved(host.address)
     return not host.docker.startswith("ssh:") or bool(routed(addresses) & addresses)
 
 
 def local_end(host: HostSpec, server: Endpoint) -> Endpoint:
-    """An address for this machine that leads to a server as the host reaches it, until haop exits.
+    """Return an address for this machine that leads to a server as the host reaches it, until haop exits.
 
     Raises:
         HostUnreachable, CommandFailed: ssh cannot connect, or cannot forward.
@@ -124,14 +124,17 @@ def local_end(host: HostSpec, server: Endpoint) -> Endpoint:
 
 
 def ssh_port(host: HostSpec) -> int | None:
-    """The port of the host's sshd, from ssh's configuration; None if haop reaches the host without ssh."""
+    """Return the port of the host's sshd, from ssh's configuration; None if haop reaches the host without ssh."""
     if not host.docker.startswith("ssh:"):
         return None
     return int(_destination(host).settings()["port"])
 
 
 def free_disk(host: HostSpec, folder: str) -> int | None:
-    """The free bytes of the file system that has this folder of the host; None if the user of ssh cannot see it."""
+    """Return the free bytes of the file system that has this folder of the host.
+
+    Returns None if the user of ssh cannot see it.
+    """
     control, command = _base_path(host).with_suffix(".control"), shlex.join(("df", "-Pk", folder))
     argv = _destination(host).command(command, control=control)
     try:
@@ -168,7 +171,7 @@ def _close(host: HostSpec, control: Path) -> None:
 
 
 def _closes_connection(path: Path) -> bool:
-    """Whether ssh closes a connection to that socket: the host decides on a forwarding only when it is used."""
+    """Return whether ssh closes a connection to that socket: the host decides on a forwarding only when it is used."""
     with closing(socket.socket(socket.AF_UNIX)) as connection:
         connection.settimeout(1)
         try:
@@ -180,7 +183,9 @@ def _closes_connection(path: Path) -> bool:
 
 
 def _not_forwarded(host: HostSpec, control: Path) -> HostUnreachable:
-    """Ask Docker on the host itself: ssh reports a refusal just like a stopped engine.
+    """Return the error for a Docker socket that ssh does not forward.
+
+    Ask Docker on the host itself: ssh reports a refusal just like a stopped engine.
 
     Closes the connection, because changed permissions apply only to a new one.
     """
@@ -213,7 +218,7 @@ def _run(argv: Sequence[str]) -> str:
 
 
 def _listens(path: Path) -> bool:
-    """Whether ssh still forwards that socket."""
+    """Return whether ssh still forwards that socket."""
     with closing(socket.socket(socket.AF_UNIX)) as connection:
         connection.settimeout(1)
         try:
@@ -228,7 +233,7 @@ def _base_path(host: HostSpec) -> Path:
 
 
 def _folder() -> Path:
-    """The folder for the sockets: only this user can enter it, and its path is short.
+    """Return the folder for the sockets: only this user can enter it, and its path is short.
 
     Raises:
         HaopError: it belongs to another user.
@@ -243,7 +248,7 @@ def _folder() -> Path:
 
 
 def resolved(address: str) -> set[str]:
-    """The IP addresses of a host; none if its name is unknown here. A host with a name listens on IPv4 only."""
+    """Return the IP addresses of a host; none if its name is unknown here. A host with a name listens on IPv4 only."""
     if is_address(address):
         return {address}
     try:
@@ -253,7 +258,7 @@ def resolved(address: str) -> set[str]:
 
 
 def routed(addresses: Iterable[str]) -> set[str]:
-    """This machine's source addresses for these destinations; NAT may change them on the way."""
+    """Return this machine's source addresses for these destinations; NAT may change them on the way."""
     found = set()
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
@@ -264,7 +269,7 @@ def routed(addresses: Iterable[str]) -> set[str]:
 
 
 def source_addresses(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], set[str]]:
-    """The addresses of this machine as the host sees them, and those from which the host connects to its peers.
+    """Return the addresses of this machine as the host sees them, and those from which the host connects to its peers.
 
     Only the host's sshd knows this machine's address after NAT. If ssh takes another route (a proxy or jump host), the
     local routing table decides; if a direct ssh connection fails, no address of this machine is returned.
@@ -291,12 +296,12 @@ def source_addresses(host: HostSpec, peers: Iterable[str]) -> tuple[set[str], se
 
 
 def is_direct(settings: Mapping[str, str], addresses: set[str]) -> bool:
-    """Whether ssh connects directly to one of these addresses, according to its settings."""
+    """Return whether ssh connects directly to one of these addresses, according to its settings."""
     return not {"proxyjump", "proxycommand"} & settings.keys() and bool(resolved(settings["hostname"]) & addresses)
 
 
 def _addresses_after(word: str, output: str) -> set[str]:
-    """The IP addresses that follow a word.
+    """Return the IP addresses that follow a word.
 
     >>> _addresses_after("src", "10.0.0.2 dev eth0 src 10.0.0.1 uid 0 src nothing")
     {'10.0.0.1'}

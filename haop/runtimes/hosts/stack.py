@@ -48,7 +48,7 @@ class _Connector:
         self._failed_at = 0.0
 
     def connect(self) -> Any:
-        """A Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
+        """Return a Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
         from haop.docker.engine import connect  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         if self.failure and SYSTEM_CLOCK.monotonic() - self._failed_at < _REMEMBERED_SECONDS:
@@ -182,13 +182,19 @@ class HostStack:
         return running
 
     def _has_moved(self, service: Service, container: Mapping[str, Any]) -> bool:
-        """Whether the tag names other programs by now. Not for the sidecars that only build on the nodes' image."""
+        """Return whether the tag names other programs by now.
+
+        Not for the sidecars that only build on the nodes' image.
+        """
         base = node_image(self._project.spec)
         follows = self.follows_tag and (service.kind is Kind.NODE or service.image == base)
         return follows and container["Image"] != self.containers.image_id(container["Config"]["Image"])
 
     def admitted(self, node: str) -> admission.Admitted:
-        """The addresses that a node allows in addition to those of `haop.toml`. The node must have a container."""
+        """Return the addresses that a node allows in addition to those of `haop.toml`.
+
+        The node must have a container.
+        """
         return admission.parse(self.containers.files.read(node, FILES / admission.FILE))
 
     def provide(self, service: Service) -> bool:
@@ -223,7 +229,10 @@ class HostStack:
         return HaopError(f"there is no folder {folder} on {self.host.name}", hint=hint)
 
     def _provide_package(self, service: str) -> None:
-        """Root owns it: a drill's helper runs a node's copy as root, so the node must not be able to change it."""
+        """Write the archive of haop's code into a service's volume, unless it is current.
+
+        Root owns it: a drill's helper runs a node's copy as root, so the node must not be able to change it.
+        """
         if not self.has_current_code(service):
             files = packed({package.ARCHIVE: package.archive(), _PACKAGE_DIGEST: package.digest()}, 0, 0o444)
             self.containers.files.put(service, FILES, files)
@@ -232,7 +241,7 @@ class HostStack:
         return self.containers.files.read(service, FILES / _PACKAGE_DIGEST) == package.digest().encode()
 
     def has_files(self, service: Service) -> bool:
-        """Whether `provide` would change nothing."""
+        """Return whether a service's volume has its current files."""
         _, secrets = self._files_of(service)
         return self._has_digest(service.name, secrets[_DIGEST])
 
@@ -240,7 +249,7 @@ class HostStack:
         return self.containers.files.read(service, FILES / _DIGEST) == digest.encode()
 
     def _files_of(self, service: Service) -> tuple[dict[str, str], dict[str, str]]:
-        """The files that everybody may read; and the secret ones, last of them a digest of all."""
+        """Return the files that everybody may read; and the secret ones, last of them a digest of all."""
         # A script is copied there, too; the servers' user runs it.
         stack = self._project.stack
         beside = (stack / service.script).parent.iterdir() if service.script else ()
@@ -287,7 +296,7 @@ def on_each(stacks: Mapping[str, HostStack], act: "Callable[[HostStack], object]
 
 
 def packed(files: Mapping[str, str | bytes], owner: int, mode: int = 0o400) -> bytes:
-    """A tar archive of files; by default only their owner can read them, and run those that are scripts."""
+    """Return a tar archive of files; by default only their owner can read them, and run those that are scripts."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, text in files.items():
@@ -308,7 +317,7 @@ def _owner(user: str | None) -> int:
 
 
 def _newest_version(texts: Iterable[str]) -> str | None:
-    """The highest version among these versions and names of images; None if none has one.
+    """Return the highest version among these versions and names of images; None if none has one.
 
     >>> _newest_version(["3.6.9", "quay.io/coreos/etcd:v3.6.14-arm64", "10.0.0.1:5000/etcd:latest", ""])
     '3.6.14'
@@ -318,7 +327,7 @@ def _newest_version(texts: Iterable[str]) -> str | None:
 
 
 def _etcd_version(containers: "Containers", member: str) -> str | None:
-    """The highest version that an etcd member has run; None without a container: its volume is then unreadable."""
+    """Return the highest version that an etcd member has run; None without a container to read its volume."""
     if not (found := containers.inspect(member)):
         return None
     return _newest_version(

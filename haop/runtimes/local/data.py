@@ -39,14 +39,14 @@ _SEGMENTS = Path("/proc/sysvipc/shm")  # Linux only
 class LocalFolders:
     """The folders of a cluster's nodes."""
 
-    def __init__(self, home: Path, user: str | None) -> None:
-        self.home = home
+    def __init__(self, root: Path, user: str | None) -> None:
+        self.root = root
         self._user = user
 
     @cached_property
     def run_as(self) -> RunAs:
         """The user who runs the servers."""
-        return preflight.choose_user(self._user, self.home)
+        return preflight.choose_user(self._user, self.root)
 
     @contextmanager
     def _as_server_user(self) -> Iterator[None]:
@@ -55,25 +55,25 @@ class LocalFolders:
             with self.run_as.files():
                 yield
         except PermissionError:
-            preflight.check_traversable(self.home, self.run_as)
+            preflight.check_traversable(self.root, self.run_as)
             raise
 
     @property
     def cluster(self) -> Path:
         """The folder that all nodes share."""
-        return self.home / "cluster"
+        return self.root / "cluster"
 
     def data(self, name: str) -> Path:
-        """The data directory."""
-        return self.home / name / "data"
+        """Return the data directory."""
+        return self.root / name / "data"
 
     def sibling(self, name: str, what: str) -> Path:
-        """A path next to the data directory."""
-        return self.home / name / f"data.{what}"
+        """Return a path next to the data directory."""
+        return self.root / name / f"data.{what}"
 
     def record(self, name: str) -> Path:
-        """The record of the node's process; it belongs to haop and not to the servers' user."""
-        return self.home.with_name(PROCESS_FOLDER.name) / f"{name}.json"
+        """Return the record of the node's process; it belongs to haop and not to the servers' user."""
+        return self.root.with_name(PROCESS_FOLDER.name) / f"{name}.json"
 
     @contextmanager
     def starting(self, name: str) -> Iterator[None]:
@@ -96,16 +96,16 @@ class LocalFolders:
             yield
 
     def has_file(self, name: str, path: PurePath) -> bool:
-        """Whether the data directory has the path."""
+        """Return whether the data directory has the path."""
         with self._as_server_user():
             return os.path.exists(self.data(name) / path)  # noqa: PTH110 - Path.exists() raises without permission
 
     def read(self, name: str, path: PurePath) -> bytes | None:
-        """A file of the data directory; None if it does not exist."""
+        """Return a file of the data directory; None if it does not exist."""
         return files.whole(self.read_chunks(name, path, 0), path) if self.has_file(name, path) else None
 
     def read_chunks(self, name: str, path: PurePath, offset: int) -> Generator[bytes, None, None]:
-        """The chunks of a file from an offset on; nothing if it does not exist."""
+        """Yield the chunks of a file from an offset on; nothing if it does not exist."""
         with suppress(FileNotFoundError):
             with self._as_server_user():
                 descriptor = private_files.regular(self.data(name) / path)
@@ -115,8 +115,8 @@ class LocalFolders:
                     yield chunk
 
     def origin(self, name: str) -> Path | None:
-        """The project folder in which a node last ran, from the command line that PostgreSQL stores with the data."""
-        if not self.home.exists():
+        """Return the project folder in which a node last ran, from the command line in `postmaster.opts`."""
+        if not self.root.exists():
             return None
         command = os.fsdecode(self.read(name, PurePath("postmaster.opts")) or b"")
         found = re.search(rf'"-D" "(.+?)/\.haop/local/{name}/data"', command)
@@ -124,26 +124,29 @@ class LocalFolders:
 
     def prepare(self, service: Service) -> None:
         """Create the folders and secrets of a service."""
-        home, built = self.home / service.name, service.files if service.build is None else {}  # not an image's files
+        service_folder, built = (
+            self.root / service.name,
+            service.files if service.build is None else {},
+        )  # not an image's files
         files = {name: path.read_text() for name, path in built.items()}
-        if not os.path.lexists(self.home):
+        if not os.path.lexists(self.root):
             # Renamed into place only after the change of owner: others access it as the servers' user.
-            temporary = self.home.with_name(f"{self.home.name}.new")
+            temporary = self.root.with_name(f"{self.root.name}.new")
             temporary.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._chown(temporary)
-            temporary.rename(self.home)
-            sync_folder(self.home.parent)
-        self._chown(self.home)
-        if os.path.ismount(home):  # not a link; a newly mounted disk belongs to root
-            self._chown(home)
+            temporary.rename(self.root)
+            sync_folder(self.root.parent)
+        self._chown(self.root)
+        if os.path.ismount(service_folder):  # not a link; a newly mounted disk belongs to root
+            self._chown(service_folder)
         with self._as_server_user():
-            state_file.make_folder(home, mode=0o700)  # it may be a link to another disk
-            for folder in (self.cluster, home / "secrets", *([home / "files"] if files else [])):
+            state_file.make_folder(service_folder, mode=0o700)  # it may be a link to another disk
+            for folder in (self.cluster, service_folder / "secrets", *([service_folder / "files"] if files else [])):
                 private_files.folder(folder)
             for path, text in service.secrets.items():
-                private_files.write(home / "secrets" / path, text)
+                private_files.write(service_folder / "secrets" / path, text)
             for name, text in files.items():  # the servers' user may not be able to read them where they are
-                private_files.write(home / "files" / name, text)
+                private_files.write(service_folder / "files" / name, text)
 
     def chown_empty(self, folder: Path) -> None:
         """Give the servers' user ownership of an empty folder that `haop.toml` names.
@@ -168,7 +171,7 @@ class LocalFolders:
     def log_to_append(self, name: str) -> Iterator[int]:
         """A descriptor that appends to a node's log."""
         with self._as_server_user():
-            descriptor = private_files.opened(self.home, name, LOG, os.O_RDWR | os.O_APPEND | os.O_CREAT)
+            descriptor = private_files.opened(self.root, name, LOG, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
             os.set_blocking(descriptor, True)
             logs.end_last_line(descriptor)
@@ -181,33 +184,33 @@ class LocalFolders:
         self.record(name).unlink(missing_ok=True)
         self.record(name).with_suffix(".lock").unlink(missing_ok=True)
         release(self.data(name), self.run_as)
-        if (self.home / name).is_symlink():
-            (self.home / name).unlink()
+        if (self.root / name).is_symlink():
+            (self.root / name).unlink()
         else:
-            shutil.rmtree(self.home / name)
+            shutil.rmtree(self.root / name)
 
     def names(self) -> list[str]:
-        """The names of the existing folders."""
+        """Return the names of the existing folders."""
         with self._as_server_user():
-            return sorted(folder.name for folder in self.home.glob("*/"))
+            return sorted(folder.name for folder in self.root.glob("*/"))
 
     def has_log(self, name: str) -> bool:
-        """Whether a server has ever run in the folder."""
+        """Return whether a server has ever run in the folder."""
         with self._as_server_user():
-            return any((self.home / name).glob("log*"))
+            return any((self.root / name).glob("log*"))
 
     def clear(self) -> None:
-        """Delete everything."""
+        """Delete the folders of all services, with their data."""
         for name in self.names():
             self.remove(name)
-        shutil.rmtree(self.home, ignore_errors=True)
+        shutil.rmtree(self.root, ignore_errors=True)
 
     def fenced(self, name: str) -> bool:
-        """Whether the node's marker prevents it from being the primary."""
+        """Return whether the node's marker prevents it from being the primary."""
         return bool(marker := self.read_marker(name)) and fence_marker.blocks_primary(marker)
 
     def read_marker(self, name: str) -> str:
-        """The text of the fence marker; "" if there is none."""
+        """Return the text of the fence marker; "" if there is none."""
         path = self.sibling(name, "fence")
         try:
             with self._as_server_user():
@@ -278,11 +281,11 @@ class LocalData:
         return self._folders.has_file(name, path)
 
     def share_files(self, name: str, files: Sequence[PurePosixPath], to: str) -> PurePosixPath:
-        """Nothing to copy: all servers run as the same user and can read the original files."""
+        """Return the folder of the original files, and copy nothing: all servers run as the same user."""
         return PurePosixPath(self._folders.data(name) / files[0].parent)
 
     def unshare_files(self, to: str) -> None:
-        """Nothing to do: `share_files` copies nothing."""
+        """Do nothing: shared files are not copied in this runtime."""
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
         return kept_wal.collect(self._folders.sibling(name, kept_wal.FOLDER), into, self._run_as)
@@ -292,7 +295,7 @@ class LocalData:
             kept_wal.discard(self._folders.sibling(name, kept_wal.FOLDER), kept)
 
     def process(self, name: str) -> psutil.Process | None:
-        """The running process of a node; None if there is none."""
+        """Return the running process of a node; None if there is none."""
         return processes.find(self._folders.record(name), self._folders.data(name), self._run_as)
 
     def clear_lock(self, name: str) -> None:
@@ -319,7 +322,7 @@ class LocalData:
             raise HaopError(f"cannot fence {name}: it is still running", hint=hint)
 
     def fence_dead(self, name: str) -> bool:
-        """False: `fence` waits for nothing but the kernel anyway."""
+        """Return False, and fence nothing early: `fence` waits for nothing but the kernel anyway."""
         return False
 
     def enforce(self, name: str) -> str | None:
@@ -342,7 +345,7 @@ class LocalData:
         self._folders.mark(name, fence_marker.reinstated(name, self._folders.read_marker(name)))
 
     def replace(self, name: str) -> None:
-        """Change the marker to "restored"; the node script does the rest."""
+        """Set a node's fence marker to "restored", so that its next start swaps in the restored data directory."""
         self._folders.mark(name, fence_marker.RESTORED)
 
     def replacing(self, name: str) -> bool:
@@ -358,7 +361,7 @@ class LocalData:
         self._folders.cancel_rebuild(name)
 
     def intruder(self, name: str) -> str | None:
-        """The server process that runs on a fenced node's data; None if there is none, or no fence."""
+        """Return the server process that runs on a fenced node's data; None if there is none, or no fence."""
         found = processes.server_in(self._folders.data(name)) if self._is_sealed(name) else None
         return f"process {found}" if found else None
 

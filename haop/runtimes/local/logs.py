@@ -22,21 +22,21 @@ _POLL_SECONDS = 0.2
 
 
 def merged(
-    home: Path, names: Sequence[str], owner: RunAs, *, follow: bool, since: datetime | None
+    root: Path, names: Sequence[str], owner: RunAs, *, follow: bool, since: datetime | None
 ) -> Iterator[LogLine]:
-    """Entries of these nodes by time; with `follow`, checks for new ones five times a second."""
+    """Yield the log entries of these nodes by time; with `follow`, check for new ones five times a second."""
     with ExitStack() as stack:
-        logs = [stack.enter_context(_Reader(home, name, owner, follow=follow)) for name in names]
+        logs = [stack.enter_context(_Reader(root, name, owner, follow=follow)) for name in names]
         yield from log.merged((each.past(since) for each in logs), since)
         while follow:
             time.sleep(_POLL_SECONDS)
             yield from log.merged((each.new() for each in logs), since)
 
 
-def newest_first(home: Path, name: str, owner: RunAs) -> Iterator[LogLine]:
-    """Entries of a node's log, the newest first; read only as far as needed."""
+def newest_first(root: Path, name: str, owner: RunAs) -> Iterator[LogLine]:
+    """Yield the entries of a node's log, the newest first, reading only as far as needed."""
     with ExitStack() as stack:
-        files = _opened(home, name, owner, stack)
+        files = _opened(root, name, owner, stack)
         lines = (line.decode(errors="replace") for file in files for line in log_files.newest_first(file))
         yield from log.newest_first(lines, name)
 
@@ -48,25 +48,25 @@ def end_last_line(descriptor: int) -> None:
         os.write(descriptor, b"\n")
 
 
-def is_complete(home: Path, name: str, owner: RunAs) -> bool:
-    """Whether no process of a node's server can write any more: the reader of its pipe has then exited."""
+def is_complete(root: Path, name: str, owner: RunAs) -> bool:
+    """Return whether no process of a node's server can write any more: the reader of its pipe has then exited."""
     try:
         with owner.files():
-            os.close(os.open(home / name / "log.alive", os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW))
+            os.close(os.open(root / name / "log.alive", os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW))
     except OSError:
         return True
     return False
 
 
-def _opened(home: Path, name: str, owner: RunAs, stack: ExitStack) -> list[IO[bytes]]:
-    """The log files, the newest first; none twice and none missing, even if a rotation happens meanwhile."""
+def _opened(root: Path, name: str, owner: RunAs, stack: ExitStack) -> list[IO[bytes]]:
+    """Return the log files, the newest first; none twice and none missing, even if a rotation happens meanwhile."""
     found: dict[int, IO[bytes]] = {}
     with owner.files():
-        rotated = [int(path.suffix[1:]) for path in (home / name).glob("log.*") if path.suffix[1:].isdecimal()]
+        rotated = [int(path.suffix[1:]) for path in (root / name).glob("log.*") if path.suffix[1:].isdecimal()]
         for number in sorted({0, 1, *rotated, *(each + 1 for each in rotated)}):
             with suppress(FileNotFoundError):
                 path = f"log.{number}" if number else "log"
-                file = stack.enter_context(os.fdopen(private_files.opened(home, name, path), "rb"))
+                file = stack.enter_context(os.fdopen(private_files.opened(root, name, path), "rb"))
                 found.setdefault(os.fstat(file.fileno()).st_ino, file)
     return [*found.values()]
 
@@ -74,8 +74,8 @@ def _opened(home: Path, name: str, owner: RunAs, stack: ExitStack) -> list[IO[by
 class _Reader:
     """Reads one node's log: the existing entries, then new ones."""
 
-    def __init__(self, home: Path, name: str, owner: RunAs, *, follow: bool) -> None:
-        self._home, self._name, self._owner, self._follow = home, name, owner, follow
+    def __init__(self, root: Path, name: str, owner: RunAs, *, follow: bool) -> None:
+        self._root, self._name, self._owner, self._follow = root, name, owner, follow
         self._file: IO[bytes] | None = None
         self._rest = b""  # the start of an incomplete line
         self._last: LogLine | None = None
@@ -88,10 +88,10 @@ class _Reader:
             self._file.close()
 
     def past(self, since: datetime | None) -> Iterator[LogLine]:
-        """The existing entries; those before `since` may be left out."""
+        """Yield the existing entries; those before `since` may be left out."""
         with ExitStack() as stack:
             files = []
-            for file in _opened(self._home, self._name, self._owner, stack):
+            for file in _opened(self._root, self._name, self._owner, stack):
                 begin = None if since is None else log_files.start(file, log.older_than(since))
                 file.seek(begin or 0)
                 files.append(file)
@@ -102,13 +102,13 @@ class _Reader:
                 self._file = os.fdopen(os.dup(files[0].fileno()), "rb")
 
     def new(self) -> Iterator[LogLine]:
-        """The entries that were appended since the last call, also after a rotation."""
+        """Yield the entries that were appended since the last call, also after a rotation."""
         yield from self._entries(self._appended())
 
     def _appended(self) -> Iterator[bytes]:
         with suppress(FileNotFoundError):
             with self._owner.files():
-                current = os.fdopen(private_files.opened(self._home, self._name, "log"), "rb")
+                current = os.fdopen(private_files.opened(self._root, self._name, "log"), "rb")
             if self._file is None or not os.path.sameopenfile(current.fileno(), self._file.fileno()):
                 previous, self._file = self._file, current
                 if previous:

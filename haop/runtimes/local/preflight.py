@@ -144,7 +144,7 @@ def _copy(package: Path, temporary: Path) -> None:
 
 
 def choose_user(configured: str | None, existing: Path) -> RunAs:
-    """The user for the servers: the current user, unless that is root.
+    """Return the user for the servers: the current user, unless that is root.
 
     For root: the user named in the configuration, the owner of the nodes' folder, the user behind sudo, `postgres`,
     `nobody`. No user is ever created.
@@ -167,7 +167,7 @@ def choose_user(configured: str | None, existing: Path) -> RunAs:
 
 
 def server_user(project: Project) -> RunAs:
-    """The user for the servers of a project's local runtime. Raises the errors of `choose_user`."""
+    """Return the user for the servers of a project's local runtime. Raises the errors of `choose_user`."""
     return choose_user(project.spec.local.user, NODE_FOLDERS.path(project))
 
 

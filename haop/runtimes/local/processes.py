@@ -45,7 +45,7 @@ def remember(record: Path, pid: int) -> None:
 
 
 def recorded(record: Path, owner: RunAs) -> psutil.Process | None:
-    """The recorded process of a node, if it is running and belongs to that user."""
+    """Return the recorded process of a node, if it is running and belongs to that user."""
     with suppress(OSError, ValueError, KeyError, psutil.Error):
         noted = json.loads(record.read_text(encoding="utf-8"))
         process = psutil.Process(noted["pid"])
@@ -55,7 +55,7 @@ def recorded(record: Path, owner: RunAs) -> psutil.Process | None:
 
 
 def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
-    """The running process of a node: the recorded one, else that user's postmaster in the data directory."""
+    """Return the running process of a node: the recorded one, else that user's postmaster in the data directory."""
     if process := recorded(record, owner):
         return process
     with suppress(OSError, ValueError, psutil.Error):
@@ -68,7 +68,7 @@ def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
 
 
 def _lock_file_pid(data: Path, owner: RunAs) -> int:
-    """The process ID in a data directory's lock file; negative for a single-user server, as in a rewind.
+    """Return the process ID in a data directory's lock file; negative for a single-user server, as in a rewind.
 
     Raises:
         OSError, ValueError: there is no lock file, or it cannot be read.
@@ -78,7 +78,7 @@ def _lock_file_pid(data: Path, owner: RunAs) -> int:
 
 
 def started_with(process: psutil.Process, data: Path) -> Path:
-    """The path of the data directory when the server started; it differs if a folder was moved since."""
+    """Return the path of the data directory when the server started; it differs if a folder was moved since."""
     with suppress(psutil.Error):
         end = "/".join(("", *data.parts[-4:]))  # .haop/local/NODE/data
         return next((Path(word) for word in process.cmdline() if word.endswith(end)), data)
@@ -86,7 +86,7 @@ def started_with(process: psutil.Process, data: Path) -> Path:
 
 
 def recorded_pids(record: Path, data: Path, owner: RunAs) -> frozenset[int]:
-    """The recorded process IDs of a node, running or not."""
+    """Return the recorded process IDs of a node, running or not."""
     found = set()
     with suppress(OSError, ValueError, KeyError):
         found.add(int(json.loads(record.read_text(encoding="utf-8"))["pid"]))
@@ -96,7 +96,7 @@ def recorded_pids(record: Path, data: Path, owner: RunAs) -> frozenset[int]:
 
 
 def all_paused(process: psutil.Process) -> bool:
-    """Whether a signal has stopped the process and all its children, as far as a signal can.
+    """Return whether a signal has stopped the process and all its children, as far as a signal can.
 
     A child that has exited stays a zombie, and one in disk sleep stops when it wakes up.
     """
@@ -107,7 +107,7 @@ def all_paused(process: psutil.Process) -> bool:
 
 
 def family(process: psutil.Process) -> Iterator[work.Process]:
-    """A process and all its children. Only Linux counts the bytes of each."""
+    """Yield a process and all its children. Only Linux counts the bytes of each."""
     with suppress(psutil.NoSuchProcess):
         for member in (process, *process.children(recursive=True)):
             with suppress(psutil.Error):
@@ -175,7 +175,7 @@ def await_exit(processes: Iterable[psutil.Process], seconds: float = 10.0) -> No
 
 
 def port_holder(port: int) -> str | None:
-    """What uses a TCP port of this machine; None if the port is free."""
+    """Return what uses a TCP port of this machine; None if the port is free."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -197,7 +197,7 @@ def _listener(port: int) -> str:
 
 
 def _deleted(process: psutil.Process) -> str:
-    """A remark on a server whose data directory was deleted: only this process still has the data."""
+    """Return a remark on a server whose data directory was deleted: only this process still has the data."""
     with suppress(psutil.Error, OSError):
         link = str(Path(f"/proc/{process.pid}/cwd").readlink()) if HAS_PROC else ""
         if link.endswith(" (deleted)"):
@@ -247,7 +247,7 @@ def _signal_servers(folder: tuple[int, int] | None, user: int) -> list[int]:
 
 
 def server_in(data: Path) -> int | None:
-    """The ID of a PostgreSQL process that works in a data directory; None if there is none."""
+    """Return the ID of a PostgreSQL process that works in a data directory; None if there is none."""
     folder = _identity(data)
     for pid in _pids():
         with suppress(OSError, psutil.Error):
@@ -288,7 +288,10 @@ def _name(pid: int) -> str:
 
 
 def _user(pid: int) -> int:
-    """The real user ID of a process. The owner of its /proc folder does not work: it is root while a process exits."""
+    """Return the real user ID of a process.
+
+    The owner of its /proc folder does not work: it is root while a process exits.
+    """
     if not HAS_PROC:
         return psutil.Process(pid).uids().real
     with open(f"/proc/{pid}/status", "rb", buffering=0) as file:  # noqa: PTH123 - as _identity
@@ -296,7 +299,7 @@ def _user(pid: int) -> int:
 
 
 def works_in(pid: int, data: Path) -> bool:
-    """Whether a process has this working directory; for PostgreSQL's processes that is the data directory.
+    """Return whether a process has this working directory; for PostgreSQL's processes that is the data directory.
 
     The path does not matter: a link, a bind mount or a container's path also match.
     """
@@ -322,7 +325,9 @@ def _pids() -> list[int]:
 
 
 def exits(nodes: Mapping[str, tuple[Path, Path]], owner: RunAs, until: threading.Event) -> Iterator[Exit]:
-    """Implements `Runtime.exits`; `nodes` maps each name to its process record and its data directory.
+    """Yield each exit of the nodes' servers until the event is set.
+
+    `nodes` maps each name to its process record and its data directory.
 
     The kernel watches known processes. New ones are looked up twice a second, in two small files that every start
     changes; so a process that started and exited between two checks is noticed, too.
@@ -345,7 +350,7 @@ class _Watcher(Protocol):
         """Watch another process; False if it has already exited."""
 
     def wait(self, seconds: float) -> Sequence[str]:
-        """The nodes whose processes have exited, as soon as one has; nothing after the timeout."""
+        """Return the nodes whose processes have exited, as soon as one has; nothing after the timeout."""
 
     def close(self) -> None:
         """Stop watching."""
@@ -438,4 +443,4 @@ class _PollingWatcher:
         return ()
 
     def close(self) -> None:
-        """Nothing to close."""
+        """Do nothing: polling holds no resources."""

@@ -52,7 +52,10 @@ class LocalRuntime(Runtime):
 
     @property
     def _stack(self) -> Path:
-        """The applied copy; a cluster of an earlier release has none before its next `haop up`."""
+        """The folder with the applied files of `stack/`.
+
+        A cluster of an earlier release has none before its next `haop up`, and uses `stack/` itself.
+        """
         return self._applied / CURRENT if (self._applied / CURRENT).is_dir() else self._project.stack
 
     @cached_property
@@ -76,15 +79,15 @@ class LocalRuntime(Runtime):
 
     @property
     def networks(self) -> Sequence[str]:
-        """Only the loopback address."""
+        """The client addresses for `pg_hba.conf`: only the loopback address."""
         return (f"{_HOST}/32",)
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
-        """The loopback address and the node's port."""
+        """Return the loopback address and the node's port."""
         return Endpoint(_HOST, self._spec.node(name).port)
 
     def disk(self, name: str) -> DiskFacts | Gap:
-        """Also of a stopped node."""
+        """Return the free space, mode and owner of a node's data directory, also if the node is stopped."""
         data = self._folders.data(name)
         try:
             with self.run_as.files():
@@ -106,7 +109,7 @@ class LocalRuntime(Runtime):
         """Refuse ports in use, unusable folders, a missing PostgreSQL, and settings that it rejects."""
         preflight.check_length(self._state)
         preflight.check_writable(self._state)
-        preflight.check_traversable(self._folders.home, self.run_as)
+        preflight.check_traversable(self._folders.root, self.run_as)
         for node in self._spec.nodes:
             with self.run_as.files():
                 preflight.check_data(self._folders.data(node.name), self._spec.postgres, self._folders.cluster)
@@ -142,7 +145,7 @@ class LocalRuntime(Runtime):
         return applied.of_folder(self._project.applied)
 
     def _is_outdated(self, service: Service) -> bool:
-        """Whether a sidecar runs with an outdated environment. A node's settings are in files."""
+        """Return whether a sidecar runs with an outdated environment. A node's settings are in files."""
         if not (process := self.data.process(service.name)):
             return False
         _, wanted = self._program(service)
@@ -151,10 +154,10 @@ class LocalRuntime(Runtime):
         return False
 
     def refresh(self, names: Sequence[str]) -> None:
-        """Nothing to do: servers read the files themselves."""
+        """Do nothing about new secrets: servers read the files themselves."""
 
     def orphans(self) -> Sequence[str]:
-        """Folders of nodes that `haop.toml` no longer names."""
+        """Return the nodes that still have a folder, although `haop.toml` no longer names them."""
         known = {"cluster", *(node.name for node in self._spec.nodes), *self._spec.sidecars}
         return [name for name in self._folders.names() if name not in known and self._folders.has_log(name)]
 
@@ -165,7 +168,7 @@ class LocalRuntime(Runtime):
         self._folders.remove(name)
 
     def state(self, name: str) -> ServiceState:
-        """The state from the process table and the node's folder."""
+        """Return the state from the process table and the node's folder."""
         data = self._folders.data(name)
         fenced, intruder = self._folders.fenced(name), self.data.intruder(name)
         if process := self.data.process(name):
@@ -203,7 +206,10 @@ class LocalRuntime(Runtime):
             raise
 
     def run_script(self, service: Service, *arguments: str) -> str:
-        """Runs as the servers' user. A running service has its files: they are not written, as the disk may be full."""
+        """Run a service's script as the servers' user, and return its output.
+
+        A running service has its files: they are not written, as the disk may be full.
+        """
         if not self.data.process(service.name):
             self._folders.prepare(service)
         argv, environment = self._program(service)
@@ -222,7 +228,10 @@ class LocalRuntime(Runtime):
     def run_isolated(
         self, service: Service, arguments: Sequence[str], report: Callable[[str], None], *, node: str | None = None
     ) -> Generator[bytes, None, None]:
-        """Runs as the servers' user. The network is not isolated here, so the script must not use it."""
+        """Run a service's script apart from the service, as the servers' user, and yield its output.
+
+        The network is not isolated here, so the script must not use it.
+        """
         self._folders.prepare(service)
         argv, environment = self._program(service)
         target = self._folders.sibling(node or service.name, RESTORED)
@@ -232,15 +241,15 @@ class LocalRuntime(Runtime):
         )
 
     def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
-        """Runs as the servers' user."""
-        home = self._folders.home / node
+        """Run a job on a node's folder as the servers' user, and yield its output."""
+        folder = self._folders.root / node
         environment = {
             **job.environment,
-            "HAOP_VOLUME": str(home),
+            "HAOP_VOLUME": str(folder),
             "PGDATA": str(self._folders.data(node)),
             "HAOP_CLUSTER": str(self._folders.cluster),
             "HAOP_BINDIR": str(self._bindir),
-            "HAOP_SECRETS": str(home / "secrets"),
+            "HAOP_SECRETS": str(folder / "secrets"),
         }
         argv = ("sh", "-c", job.script, job.name, *job.arguments)
         yield from stream(argv, report, run_as=self.run_as, environment=environment, cwd=Path("/"))
@@ -249,8 +258,8 @@ class LocalRuntime(Runtime):
         preflight.check_settings(settings, self._installed)
 
     def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
-        """The command line and environment of a service's script."""
-        home = self._folders.home / service.name
+        """Return the command line and environment of a service's script."""
+        folder = self._folders.root / service.name
         environment = {
             **service.environment,
             "HAOP_LISTEN": _HOST,
@@ -258,15 +267,18 @@ class LocalRuntime(Runtime):
             "PGDATA": str(self._folders.data(service.name)),
             "HAOP_BINDIR": str(self._bindir),
             "HAOP_STACK": str(self._stack),
-            "HAOP_SECRETS": str(home / "secrets"),
+            "HAOP_SECRETS": str(folder / "secrets"),
             "HAOP_CLUSTER": str(self._folders.cluster),
         }
         assert service.script, "a process has no image with an entrypoint"
-        script = (home / "files" if service.script in service.files else self._stack) / service.script
+        script = (folder / "files" if service.script in service.files else self._stack) / service.script
         return ("sh", str(script), *service.command), environment
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
-        """PostgreSQL's fast shutdown: terminates sessions, writes a checkpoint, sends all WAL to the standbys."""
+        """Stop a service and wait; a node gets PostgreSQL's fast shutdown.
+
+        That terminates sessions, writes a checkpoint, and sends all WAL to the standbys.
+        """
         if not (process := self.data.process(name)):
             self._forget_sidecar(name)
             return
@@ -295,7 +307,10 @@ class LocalRuntime(Runtime):
         self._await_log(name)
 
     def _forget_sidecar(self, name: str) -> None:
-        """A record without its process means that the sidecar has failed."""
+        """Remove the process record of a stopped sidecar.
+
+        A record without its process means that the sidecar has failed.
+        """
         if name in self._spec.sidecars:
             self._folders.record(name).unlink(missing_ok=True)
 
@@ -326,7 +341,7 @@ class LocalRuntime(Runtime):
         return processes.exits(folders, self.run_as, until)
 
     def frozen(self, name: str) -> bool:
-        """Detects SIGSTOP."""
+        """Return whether SIGSTOP has stopped all processes of a node."""
         if name in self._pids and pids.is_awake(*self._pids[name]):
             return False
         if process := self.data.process(name):
@@ -337,7 +352,7 @@ class LocalRuntime(Runtime):
         return self.data.process(name) is not None
 
     def psql(self) -> Path | None:
-        """The psql next to the servers' programs; the system's if only the servers' user may run those."""
+        """Return the psql next to the servers' programs; the system's if only the servers' user may run those."""
         found = self._installed
         if found.run_as and found.run_as.switches:
             return Path(system) if (system := shutil.which("psql")) else None
@@ -347,7 +362,7 @@ class LocalRuntime(Runtime):
         """With `volumes`, delete everything below `.haop/local/`; else there is nothing to do."""
         if volumes:
             for name in self._folders.names():
-                report(str(self._folders.home / name))
+                report(str(self._folders.root / name))
             self._folders.clear()
             applied.delete(self._project)
 
@@ -372,7 +387,7 @@ class LocalRuntime(Runtime):
         """Wait briefly until the log is complete, unless the node runs. Programs that it started may keep it open."""
         with suppress(DeadlineExceeded):
             wait_until(
-                lambda: self.data.process(name) or logs.is_complete(self._folders.home, name, self.run_as),
+                lambda: self.data.process(name) or logs.is_complete(self._folders.root, name, self.run_as),
                 deadline=_LOG_SECONDS,
                 pause=0.005,
                 waiting_for=f"the log of {name}",
@@ -381,9 +396,9 @@ class LocalRuntime(Runtime):
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
-        """From the nodes' log files. After a stop, waits for the last lines."""
+        """Yield the entries of the nodes' log files. After a stop, waits for the last lines."""
         if not newest_first:
-            return logs.merged(self._folders.home, names, self.run_as, follow=follow, since=since)
+            return logs.merged(self._folders.root, names, self.run_as, follow=follow, since=since)
         (name,) = names
         self._await_log(name)
-        return logs.newest_first(self._folders.home, name, self.run_as)
+        return logs.newest_first(self._folders.root, name, self.run_as)
