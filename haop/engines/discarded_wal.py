@@ -109,15 +109,15 @@ def _summary(collected: tuple[Path, DiscardedWal]) -> str:
 
 def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path, DiscardedWal]]:
     """Copy each folder atomically, then remove it from the node's volume."""
-    home = _folder(project)
-    partial = home / f".making-{node}"
+    salvage_folder = _folder(project)
+    partial = salvage_folder / f".making-{node}"
     if partial.exists():
         shutil.rmtree(partial)
     collected = []
     try:
         names = store.collect(node, partial)
         for name in names:
-            target = home / f"{node}-{name}"
+            target = salvage_folder / f"{node}-{name}"
             if not target.exists():  # else the last attempt copied it, and was interrupted before the removal
                 collected.append((target, meta := _describe(partial / name, node, name)))
                 if meta.lost:
@@ -128,7 +128,7 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
                 (partial / name).rename(target)
             mirror.copy(target)
         if names:
-            sync_folder(home)
+            sync_folder(salvage_folder)
             store.discard(node, names)
     finally:
         if partial.exists():

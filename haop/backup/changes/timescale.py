@@ -20,4 +20,5 @@ def is_compressed(table: TableName) -> bool:
 
 
 def is_catalog(table: TableName) -> bool:
+    """Return whether a table belongs to TimescaleDB's own catalog or configuration."""
     return table[0] in _CATALOG_SCHEMAS

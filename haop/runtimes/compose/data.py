@@ -26,6 +26,7 @@ class ContainerData:
         return self._stack.containers
 
     def read(self, name: str, path: PurePosixPath) -> bytes | None:
+        """Return the content of a file in a node's data directory; None if it does not exist."""
         self._ensure_access(name)
         return self._containers.files.read(name, self._stack.data / path)
 
@@ -56,6 +57,7 @@ class ContainerData:
             self._containers.execute(to, "rm", "-rf", str(self._shared))
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
+        """Copy the WAL that was kept next to a node's data directory into a folder, and return the names."""
         if not self._containers.inspect(name):
             return ()
         return kept_wal.collect_from_container(self._containers, name, self._kept, into)
@@ -95,12 +97,15 @@ class ContainerData:
         self._stack.fence.open_for_restored(name)
 
     def replacing(self, name: str) -> bool:
+        """Return whether a node's next start will replace its data directory with restored data."""
         return bool(self._containers.inspect(name)) and self._stack.fence.read_marker(name) == fence_marker.RESTORED
 
     def rejoining(self, name: str) -> bool:
+        """Return whether a running node is about to become a standby, according to its fence marker."""
         return self._stack.is_running(name) and fence_marker.is_rejoining(self._stack.fence.read_marker(name))
 
     def rebuilding(self, name: str) -> bool:
+        """Return whether a rebuild of a node is pending or in progress, according to its fence marker."""
         return bool(self._containers.inspect(name)) and fence_marker.is_rebuild(self._stack.fence.read_marker(name))
 
     def cancel_rebuild(self, name: str) -> None:

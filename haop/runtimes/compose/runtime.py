@@ -197,6 +197,7 @@ class ComposeRuntime(Runtime):
         return rendering.compose(self.stack.project, services(), endpoints, environment)
 
     def begin_check(self) -> None:
+        """Ask Compose for its version and configuration hashes in the background."""
         self.stack.begin_version_check()
 
     def check(self, settings: str) -> None:
@@ -227,12 +228,15 @@ class ComposeRuntime(Runtime):
         return outdated
 
     def missing_parts(self) -> Mapping[str, set[Part]]:
+        """Return the Docker resources that were removed since the services were created, by service."""
         return docker_resources.find_missing(self.stack.project, self.stack.containers, self._networks.names)
 
     def origins(self) -> Sequence[Path]:
+        """Return the project folders from which the containers were created, the oldest first."""
         return self.stack.creator.origins()
 
     def applied_files(self) -> Mapping[str, bytes]:
+        """Return the files of the applied configuration from their volume, by path; none without that volume."""
         is_ours = self.stack.containers.volume_exists(bundle.PROJECT_VOLUME)
         return applied_volume.read(self._spec.name) if is_ours else {}
 
@@ -254,15 +258,19 @@ class ComposeRuntime(Runtime):
             self.stack.containers.execute(name, "sh", "-c", _RELOAD)
 
     def remember(self, name: str) -> None:
+        """Store a container's definition, so that it can be created again after a removal."""
         self.stack.creator.store_definition(name)
 
     def is_kept(self) -> bool:
+        """Return whether placeholder containers protect the services' Docker resources from a prune."""
         return placeholder_containers.exist(self.stack.containers)
 
     def stop_keeping(self) -> None:
+        """Remove the placeholder containers that protect the services' Docker resources from a prune."""
         placeholder_containers.remove(self.stack.containers)
 
     def keep_for_start(self) -> None:
+        """Start the placeholder containers that protect the services' Docker resources from a prune."""
         self.stack.creator.start_placeholders()
 
     def needs_restart_for_secrets(self, service: Service) -> bool:
@@ -272,6 +280,7 @@ class ComposeRuntime(Runtime):
         )
 
     def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
+        """Yield the requests to stop or start these nodes that Docker gets, except this process's own stops."""
         from haop.docker.stop_requests import stop_requests  # noqa: PLC0415 - see above
 
         for name, request in stop_requests(self._spec.name, names, until):
@@ -282,15 +291,18 @@ class ComposeRuntime(Runtime):
         return f"{self._spec.name}_{name}"
 
     def prepare_create(self) -> None:
+        """Cache Compose's configuration hashes, which the next creation of containers needs."""
         with suppress(HaopError):  # only fills a cache; `create` reports the error
             self.stack.compose.hashes()
 
     def address(self, name: str) -> str | None:
+        """Return a container's IP address on the applications' network; None if it has none."""
         found = self.stack.containers.inspect(name)
         networks = found["NetworkSettings"]["Networks"] if found else {}
         return networks.get(self._spec.name, {}).get("IPAddress") or None
 
     def answers_by_second_route(self, name: str) -> bool:
+        """Return whether a node accepts a new session from a container, through no port of this machine."""
         others = [node.name for node in self._spec.nodes if node.name != name]
         host = self.endpoint(name, peers=True).host
         return second_route.accepts_session(self.stack.containers, self._spec.name, name, host, others)
@@ -335,11 +347,13 @@ class ComposeRuntime(Runtime):
         )
 
     def check_programs(self, settings: str, step: Step) -> None:
+        """Pull the nodes' image if it is missing; refuse a wrong major version, and settings that it rejects."""
         preflight.pull_missing(self.stack.containers, node_image(self._spec), step, self._spec.compose.platform)
         preflight.check_image(self._spec, self.stack.containers)
         preflight.check_settings(self.stack.containers, node_image(self._spec), settings)
 
     def follow_tag(self) -> None:
+        """Make later calls of `create` regard a container as outdated if the nodes' tag names another image."""
         self.stack.creator.follows_tag = True
 
     def refresh(self, names: Sequence[str]) -> None:
@@ -511,6 +525,7 @@ class ComposeRuntime(Runtime):
                 yield from container_logs.newest_first(self.stack.containers, name)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
+        """Yield each exit of these nodes' containers as it happens, until the event is set."""
         from haop.docker import exits  # noqa: PLC0415 - see above
 
         return exits.exits(self.stack.containers, self._spec.name, names, until)

@@ -169,7 +169,7 @@ class LocalFolders:
 
     @contextmanager
     def log_to_append(self, name: str) -> Iterator[int]:
-        """A descriptor that appends to a node's log."""
+        """Open a node's log for appending, and yield the descriptor."""
         with self._as_server_user():
             descriptor = private_files.opened(self.root, name, LOG, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
