@@ -78,7 +78,7 @@ def join(cluster: Cluster, folder: Path) -> None:
     project = ComposeProject(name="", folder=str(folder), files=start_command.files_including(file, folder))
     lines = Override(project=project, service=service, file=str(file), copy=None, text="")
     try:
-        override_file.put(lines := replace(lines, text=override_refresh.text_for(cluster.project, lines)), lines.text)
+        override_file.write(lines := override_refresh.leading_to(cluster.project, lines))
         lines = replace(lines, project=replace(project, name=compose_project.default_name(project)))
     except HaopError as error:
         hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"

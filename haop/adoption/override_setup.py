@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -10,11 +11,11 @@ from haop.application import compose_project, override_file, override_text
 from haop.application.adoption_record import AdoptedVolume
 from haop.application.markers import END
 from haop.application.override import Override
-from haop.application.override_file import _replace
 from haop.endpoint import adopted_service
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.project import rendering
+from haop.system import state_file
 
 _INNER_PORT = 5432
 
@@ -69,38 +70,26 @@ def render(
     return Override(project=project, service=old.service, file="", copy=None, text=text)
 
 
-def install(override: Override, volume: str) -> None:
-    """Add the override to its file, and verify the merged configuration. Idempotent.
+def install(override: Override, volume: str, *, former: Override | None = None) -> None:
+    """Add the override to its file, in place of the `former` one, and verify the merged configuration. Idempotent.
 
     Raises:
-        HaopError: the service would not be the endpoint, or would mount the volume; the file is unchanged.
+        HaopError: the service would not be the endpoint, or would mount the volume; the files are unchanged.
     """
-    if override_file.is_written(override):
-        return
-    override_file.append(override)
-    try:
-        _verify(override, volume)
-    except BaseException:
-        override_file.remove(override)
-        raise
-
-
-def move(old: Override, new: Override, volume: str) -> None:
-    """As `write`, and take the lines out of their former file. First that: Compose rejects them if it reads both."""
-    if override_file.is_written(old) and old.file == new.file:
-        override_file.update(new)
-        return
-    if not override_file.is_written(old):
-        install(new, volume)
-        return
-    file = Path(old.file).resolve()
-    before = file.read_bytes()
-    override_file.remove(old)
-    try:
-        install(new, volume)
-    except BaseException:
-        _replace(file, before)
-        raise
+    if not (former and override_file.is_written(former)):
+        if not override_file.is_written(override):
+            override_file.write(override, verify=partial(_verify, volume=volume))
+    elif former.file == override.file:
+        override_file.write(override, verify=override_file.verified_service)
+    else:
+        file = Path(former.file).resolve()
+        content, mode = file.read_bytes(), file.stat().st_mode & 0o777
+        override_file.remove(former)  # first, because Compose rejects an override that it reads twice
+        try:
+            install(override, volume)
+        except BaseException:
+            state_file.replace(file, content, mode=mode)
+            raise
 
 
 def _verify(override: Override, volume: str) -> None:

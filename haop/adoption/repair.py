@@ -119,7 +119,7 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
         override_refresh.provide_volume(cluster, progress)
         lines = override_refresh.current(project, repair.start.lines)
         with progress.step(f"write {Path(lines.file).name}"), defer_signals():
-            override_setup.move(repair.present, lines, repair.record.taken.volume)
+            override_setup.install(lines, repair.record.taken.volume, former=repair.present)
             record = _save(repair, project, lines)
         audit.record(project, "adopt", f"haop's lines are in {lines.file}")
         if project.spec.follows:

@@ -34,7 +34,7 @@ def lead_to(cluster: Cluster, progress: Progress) -> None:
     if (lines := override_record.override_of(cluster.project)) and override_file.is_written(lines):
         override_refresh.provide_volume(cluster, progress)
         with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
-            override_file.put(lines, override_refresh.text_for(cluster.project, lines))
+            override_file.write(override_refresh.leading_to(cluster.project, lines))
             with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
                 compose_project.start(lines.project, lines.service)
 
@@ -99,7 +99,7 @@ def restore_files(cluster: Cluster, progress: Progress) -> None:
             return
         state_file.replace(path, content)
     if (state := AdoptionRecord.read(project.root)) and state.override and override_file.is_written(state.override):
-        override_file.put(state.override, state.override.text)
+        override_file.write(state.override)
 
 
 def network(override: Override) -> str:
@@ -114,7 +114,7 @@ def _updated(cluster: Cluster, lines: Override, progress: Progress) -> Override:
     if current.text != override_file.read(lines):
         override_refresh.provide_volume(cluster, progress)
         with progress.step(f"update haop's lines in {os.path.relpath(lines.file, cluster.project.root.parent)}"):
-            override_file.update(current)
+            override_file.write(current, verify=override_file.verified_service)
     return current
 
 

@@ -1,11 +1,11 @@
 """The lines that make the endpoint a service of the application's Compose project.
 
-They are a new override file, or are appended to one of the user's files as a YAML document of their own, which Compose
-merges like another file. The user's lines are unchanged. `start.py` chooses the file.
+The override is a file of its own, or a further YAML document in one of the user's files, which Compose merges like
+another file. Only `write` and `remove` change a file, and they leave the user's text as it is.
 """
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,51 @@ from haop.project import STATE
 from haop.system import state_file
 
 
+def read(override: Override) -> str:
+    """The lines that the file has, if any."""
+    found = Path(override.file).is_file() and LINES.search(Path(override.file).read_bytes())
+    return found[0].decode() if found else ""
+
+
+def write(override: Override, *, verify: Callable[[Override], object] | None = None) -> None:
+    """Write the override into its file, in place of the present override or else at the end.
+
+    If `verify` then raises, the change is undone.
+
+    Raises:
+        HaopError: the file was to be new, and somebody has created it.
+    """
+    before = read(override)
+    if not before:
+        _append(override)
+    elif override.text != before:
+        file = Path(override.file).resolve()
+        _replace(file, LINES.sub(lambda _: override.text.encode(), file.read_bytes()))
+    try:
+        if verify:
+            verify(override)
+    except BaseException:
+        if before:
+            write(replace(override, text=before))
+        else:
+            remove(override)
+        raise
+
+
+def remove(override: Override) -> None:
+    """Remove the override from its file, and keep the user's later additions. Idempotent."""
+    file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
+    if not file.exists():
+        return
+    text = LINES.sub(b"", file.read_bytes())
+    if not override.copy and not text.strip():
+        state_file.remove(file)
+    elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
+        _replace(file, copy.read_bytes())
+    else:
+        _replace(file, text)
+
+
 def is_written(override: Override) -> bool:
     """Whether the file contains the override; a new version of the file may have dropped it."""
     return bool(read(override))
@@ -28,9 +73,8 @@ def located(override: Override, root: Path) -> Override:
     """The lines as the folder has them, if it does: a checkout may have them in another file than the recorded one."""
     folder, files = Path(override.project.folder), [*override.project.files]
     if not is_written(override) and (file := find(folder)):
-        is_read = str(file) in files or file in compose_project.override_files(
-            folder
-        )  # else it may be the user's backup of a file
+        # A file that Compose does not read may be the user's backup of another one.
+        is_read = str(file) in files or file in compose_project.override_files(folder)
         if is_read:
             copy = backup_path(str(file), root) if user_text(file).strip() else None
             override = replace(override, file=str(file), copy=copy)
@@ -51,48 +95,15 @@ def backup_path(file: str, root: Path) -> str:
     return str(root / STATE / f"{Path(file).name}.before-haop")
 
 
-def append(override: Override) -> None:
-    """Add the lines to their file. Raises `HaopError` if that was to be new, and is not."""
-    file = Path(override.file).resolve()
-    text = file.read_bytes() if file.exists() else b""
-    if not override.copy and text.strip():
-        raise HaopError(f"{file} was created meanwhile", hint="move it away")
-    if override.copy:
-        state_file.replace(Path(override.copy), text, mode=0o600)
-    _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
-
-
 def named_folder(override: Override) -> Path | None:
     """The folder of haop's project that the lines in the file name; None without them."""
     named = is_written(override) and folder_in(read(override))
     return Path(override.project.folder, named) if named else None
 
 
-def update(override: Override) -> None:
-    """Replace the lines in the file by these.
-
-    Raises:
-        HaopError: Compose does not accept them; the file is unchanged.
-    """
-    before = read(override)
-    put(override, override.text)
-    try:
-        verified_service(override, "take your own changes out of these lines")
-    except BaseException:
-        put(override, before)
-        raise
-
-
 def is_for_hosts(override: Override) -> bool:
     """Whether the lines in the file are those for a cluster over several hosts."""
     return override_text.is_for_hosts(read(override))
-
-
-def put(override: Override, text: str) -> None:
-    """Replace the lines that the file has."""
-    file = Path(override.file).resolve()
-    if text != read(override):
-        _replace(file, LINES.sub(lambda _: text.encode(), file.read_bytes()))
 
 
 def find(folder: Path) -> Path | None:
@@ -102,18 +113,12 @@ def find(folder: Path) -> Path | None:
     )
 
 
-def read(override: Override) -> str:
-    """The lines that the file has, if any."""
-    found = Path(override.file).is_file() and LINES.search(Path(override.file).read_bytes())
-    return found[0].decode() if found else ""
-
-
 def user_text(file: Path) -> bytes:
     """What the user has written in that file."""
     return LINES.sub(b"", file.read_bytes()) if file.exists() else b""
 
 
-def verified_service(override: Override, hint: str) -> Mapping[str, Any]:
+def verified_service(override: Override, hint: str = "take your own changes out of these lines") -> Mapping[str, Any]:
     try:
         merged = compose_project.service(override.project, override.service)
     except HaopError as error:
@@ -123,18 +128,15 @@ def verified_service(override: Override, hint: str) -> Mapping[str, Any]:
     return merged
 
 
-def remove(override: Override) -> None:
-    """Remove the override from its file, and keep the user's later additions. Idempotent."""
-    file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
-    if not file.exists():
-        return
-    text = LINES.sub(b"", file.read_bytes())
-    if not override.copy and not text.strip():
-        state_file.remove(file)
-    elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
-        _replace(file, copy.read_bytes())
-    else:
-        _replace(file, text)
+def _append(override: Override) -> None:
+    """Add the lines to their file. Raises `HaopError` if that was to be new, and is not."""
+    file = Path(override.file).resolve()
+    text = file.read_bytes() if file.exists() else b""
+    if not override.copy and text.strip():
+        raise HaopError(f"{file} was created meanwhile", hint="move it away")
+    if override.copy:
+        state_file.replace(Path(override.copy), text, mode=0o600)
+    _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
 
 
 def _replace(file: Path, text: bytes) -> None:

@@ -39,5 +39,6 @@ def provide_volume(cluster: Cluster, progress: Progress) -> None:
     running.provide_service(cluster, only_here=True)
 
 
-def text_for(project: Project, lines: Override) -> str:
-    return relocation.with_project_folder(current(project, lines), project.root).text
+def leading_to(project: Project, lines: Override) -> Override:
+    """Return the override with the text that leads to this project's cluster, and that names the project folder."""
+    return relocation.with_project_folder(current(project, lines), project.root)

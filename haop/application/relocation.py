@@ -65,7 +65,8 @@ def write_names(override: Override, root: Path) -> Override:
     def renamed(text: str) -> str:
         return override_text.with_project(_text_with_folder(text, override, root), override.project.name)
 
-    override_file.put(override, renamed(override_file.read(override)))
+    if written := override_file.read(override):
+        override_file.write(replace(override, text=renamed(written)))
     return replace(override, text=renamed(override.text))
 
 

@@ -1,6 +1,5 @@
 """Checks, before a move stops the writes, that the adopted service can lead to the new cluster."""
 
-from dataclasses import replace
 from functools import partial
 
 from haop.application import override_file, override_record, override_refresh, relocation, trial_container
@@ -46,8 +45,7 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
         running.provide_service(new)
     if not ((lines := override_record.override_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
-    override_record.hosts_record(new.project).write(
-        planned := replace(lines, text=override_refresh.text_for(new.project, lines))
-    )
+    planned = override_refresh.leading_to(new.project, lines)
+    override_record.hosts_record(new.project).write(planned)
     run = partial(trial_container.start, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
     rehearsal.run(new, Endpoint(lines.service, lines.port), run, progress)

@@ -48,7 +48,7 @@ def test_a_repair_replaces_lines_that_extend_a_lost_file(tmp_path):
     (tmp_path / "compose.yaml").write_text(FILES["compose.yaml"])
     old = written(tmp_path, ON_ONE_MACHINE_BY_0_3)
     old = replace(old, project=replace(old.project, files=[str(tmp_path / "compose.yaml"), old.file]))
-    override_setup.move(old, replace(old, text=rendered()), "app_data")
+    override_setup.install(replace(old, text=rendered()), "app_data", former=old)
     assert override_file.read(old) == rendered()
 
 

@@ -1,5 +1,7 @@
 """haop's lines in the application's override file: removing them never costs a line of the user's."""
 
+from dataclasses import replace
+
 import pytest
 
 from haop.adoption import override_setup
@@ -49,6 +51,16 @@ def test_file_is_as_before_if_the_lines_do_not_have_their_effect(planned, file, 
     with pytest.raises(HaopError, match=reason):
         override_setup.install(planned, "shop_data")
     assert file.read_text() == OWN
+
+
+@pytest.mark.parametrize("name", ["compose.override.yaml", "other.yaml"])
+def test_the_former_override_stays_if_compose_ignores_the_new_one(planned, file, monkeypatch, name):
+    override_file.write(planned)
+    merge_to(monkeypatch)
+    new = replace(planned, file=str(file.with_name(name)), copy=None, text=LINES.replace("endpoint", "other"))
+    with pytest.raises(HaopError, match="Compose ignores"):
+        override_setup.install(new, "data", former=planned)
+    assert {each: each.read_text() for each in file.parent.glob("*.yaml")} == {file: f"{OWN}\n{LINES}"}
 
 
 @pytest.mark.parametrize("output", [

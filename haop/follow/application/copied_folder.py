@@ -39,10 +39,8 @@ class CopiedFolder:
         lines = relocation.with_project_folder(
             replace(self.lines, text=override_text.with_project(text, self.lines.project.name)), root
         )
-        if override_file.is_written(lines):
-            override_file.put(lines, lines.text)
-        elif self.has_files:
-            override_file.append(lines)
+        if override_file.is_written(lines) or self.has_files:
+            override_file.write(lines)
         replace(self.record, override=lines).save(root)
 
 

@@ -159,7 +159,7 @@ def first_sync(cluster: Cluster, chosen: SyncPlan, progress: Progress) -> None:
         hint = "if it is a symbolic link, provide the file that it leads to; then: haop follow"
         raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
     if not override_file.is_written(adoption.override):  # a checkout may have removed them on the source
-        override_file.append(adoption.override)
+        override_file.write(adoption.override)
     plan.verify(chosen, adoption.override, mount_limits.examine(project.root, project.spec, adoption))
 
 
