@@ -41,7 +41,7 @@ def find(cluster: Cluster, state: AdoptionRecord, adopted: str, progress: Progre
         elif _variables(containers, image).get("PG_MAJOR") != present:
             with (
                 progress.step(f"build {lines.service}"),
-                without_override.project(lines, cluster.project.state) as own,
+                without_override.user_project(lines, cluster.project.state) as own,
             ):
                 compose_project.build(own, lines.service)
     except CommandFailed as error:

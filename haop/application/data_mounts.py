@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.application import declared, mount_limits
+from haop.application import mount_limits, path_origins
 from haop.application.declared import DeclaredMount, DeclaredProject, Site
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
@@ -125,5 +125,5 @@ def _behind_links(source: str, folder: str) -> str:
             break
         source = os.path.normpath(link.parent / (folder / link).readlink() / path.relative_to(link))
         if not source.startswith("/"):
-            source = declared.relative(f"{folder}/{source}", folder)
+            source = path_origins.relative(f"{folder}/{source}", folder)
     return source

@@ -1,7 +1,7 @@
 """What an application's Compose files mount, in terms that are valid on each machine.
 
-A follower plans before it has these files. So Compose reads them with marks for the folder, the user's home and the
-project's name, and each machine puts in its own.
+A follower plans before it has these files. So paths stay relative to the folder or to the user's home, the
+project's name is a placeholder, and each machine puts in its own values.
 """
 
 import os
@@ -12,15 +12,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from haop.application import compose_project, without_override
+from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
-from haop.application.override import Override
+from haop.application.path_origins import PathOrigins
 from haop.docker.containers import GUEST
 from haop.errors import CommandFailed
 
 PROJECT = "${COMPOSE_PROJECT_NAME}"
-# Both lead to /, so Compose finds the files that it reads through them.
-_FOLDER_MARK, _HOME_MARK = "/proc/self/root", "/proc/thread-self/root"
 _PROJECT_MARK = "haop-any-project"
 
 
@@ -81,32 +79,27 @@ class Site:
         return os.path.realpath(location) if location.startswith("/") else location
 
 
-def read(lines: Override) -> DeclaredProject:
-    """Those of the user's own files, with all profiles.
+def read(project: ComposeProject, database: str) -> DeclaredProject:
+    """Return the services and mounts of a Compose project, with all profiles. `database` is the database's service.
 
     Raises:
-        CommandFailed: Compose cannot read them.
+        CommandFailed: Compose cannot read the files.
     """
-    config = _marked_configuration(lines)
-    folder, services = lines.project.folder, config["services"]
-    mounts = tuple(mount for name in services for mount in _mounts(config, name, folder))
+    with tempfile.TemporaryDirectory() as private:
+        origins = PathOrigins(Path(private), project.folder)
+        config = _configuration(project, origins, Path(private))
+    services = config["services"]
     others = {
         name: {**each, "image": _unmarked(each.get("image") or f"{config['name']}-{name}")}
         for name, each in services.items()
-        if name != lines.service and GUEST not in each.get("labels", {})
+        if name != database and GUEST not in each.get("labels", {})
     }
-    image = compose_project.image_of(services.get(lines.service, {}))
-    return DeclaredProject(project=_unmarked(config["name"]), mounts=mounts, services=others, database_image=image)
-
-
-def relative(path: str, folder: str) -> str:
-    """A path as a Compose file in that folder names it.
-
-    >>> [relative(each, "/srv/shop") for each in ("/srv/shop", "/srv/shop/.data", "/srv/media")]
-    ['.', './.data', '../media']
-    """
-    found = os.path.relpath(path, folder)
-    return found if found.partition("/")[0] in {".", ".."} else f"./{found}"
+    return DeclaredProject(
+        project=_unmarked(config["name"]),
+        mounts=tuple(mount for name in services for mount in _mounts(config, name, origins)),
+        services=others,
+        database_image=compose_project.image_of(services.get(database, {})),
+    )
 
 
 def storage_of(driver: str | None, options: Mapping[str, str]) -> str | None:
@@ -120,60 +113,52 @@ def bound_folder(options: Mapping[str, str]) -> str | None:
     return options.get("device") if re.search(r"(^|,)r?bind(,|$)", options.get("o", "")) else None
 
 
-def _marked_configuration(lines: Override) -> dict[str, Any]:
-    with tempfile.TemporaryDirectory() as private, without_override.project(lines, Path(private)) as own:
-        default = Path(private, "name.yaml")  # a name in the user's files or variables replaces it
-        default.write_text(f"name: {_PROJECT_MARK}\n", encoding="utf-8")
-        marked = replace(
-            own,
-            name="" if compose_project.has_default_name(own) else own.name,
-            folder=_FOLDER_MARK + own.folder,
-            files=[str(default), *(_FOLDER_MARK + file for file in own.files)],
-        )
-        variables = {"HOME": f"{_HOME_MARK}{Path.home()}"}
-        try:
-            return compose_project.configuration(marked, variables={**variables, "COMPOSE_PROFILES": "*"})
-        except CommandFailed:  # a profile that is never started may lack its env_file
-            compose_project.configuration(own)  # its error has no marks
-            return compose_project.configuration(marked, variables=variables)
+def _configuration(project: ComposeProject, origins: PathOrigins, private: Path) -> dict[str, Any]:
+    """Return the merged configuration, read through the links of `origins`, with a mark for the default name."""
+    default = private / "name.yaml"  # a name in the user's files or variables replaces it
+    default.write_text(f"name: {_PROJECT_MARK}\n", encoding="utf-8")
+    linked = replace(
+        project,
+        name="" if compose_project.has_default_name(project) else project.name,
+        folder=origins.folder,
+        files=[str(default), *map(origins.linked, project.files)],
+    )
+    try:
+        return compose_project.configuration(linked, variables={"HOME": origins.home, "COMPOSE_PROFILES": "*"})
+    except CommandFailed:  # a profile that is never started may lack its env_file
+        compose_project.configuration(project)  # its error has the real paths
+        return compose_project.configuration(linked, variables={"HOME": origins.home})
 
 
-def _mounts(config: Mapping[str, Any], name: str, folder: str) -> Iterator[DeclaredMount]:
+def _mounts(config: Mapping[str, Any], name: str, origins: PathOrigins) -> Iterator[DeclaredMount]:
     service = config["services"][name]
     for each in service.get("volumes", ()):
-        mount = DeclaredMount(service=name, target=os.path.normpath(each["target"]), source="")
+        mount = DeclaredMount(service=name, target=origins.absolute(each["target"]), source="")
         if each["type"] == "bind":
-            yield replace(mount, source=_portable(each["source"], folder))
+            yield replace(mount, source=origins.portable(_unmarked(each["source"])))
         elif each["type"] == "volume" and each.get("source"):
-            yield _of_volume(mount, each["source"], config["volumes"][each["source"]], folder)
+            yield _of_volume(mount, each["source"], config["volumes"][each["source"]], origins)
         elif each["type"] == "volume":
             yield mount
     for kind in ("secrets", "configs"):
         for each in service.get(kind, ()):
             if file := config[kind][each["source"]].get("file"):
-                yield DeclaredMount(service=name, target=each["source"], source=_portable(file, folder), is_file=True)
+                yield DeclaredMount(
+                    service=name, target=each["source"], source=origins.portable(_unmarked(file)), is_file=True
+                )
 
 
-def _of_volume(mount: DeclaredMount, key: str, volume: Mapping[str, Any], folder: str) -> DeclaredMount:
+def _of_volume(mount: DeclaredMount, key: str, volume: Mapping[str, Any], origins: PathOrigins) -> DeclaredMount:
     name, options = _unmarked(volume["name"]), volume.get("driver_opts", {})
     device = bound_folder(options)
     return replace(
         mount,
-        source=_portable(device, folder) if device else name,
+        source=origins.portable(_unmarked(device)) if device else name,
         key=key,
         volume=name,
         is_external=bool(volume.get("external")),
         storage=storage_of(volume.get("driver"), options),
     )
-
-
-def _portable(path: str, folder: str) -> str:
-    path = os.path.normpath(Path(_FOLDER_MARK + folder, _unmarked(path)))
-    if path.startswith(_FOLDER_MARK):
-        return relative(path, _FOLDER_MARK + folder)
-    if path.startswith(_HOME_MARK):
-        return f"~/{os.path.relpath(path, f'{_HOME_MARK}{Path.home()}')}".removesuffix("/.")
-    return path
 
 
 def _unmarked(text: str) -> str:

@@ -1,14 +1,16 @@
 """Reads the Compose project as the user has written it, without haop's override."""
 
 import os
+import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.application import compose_project, override_file
+from haop.application import compose_project, declared, override_file
 from haop.application.compose_project import ComposeProject
+from haop.application.declared import DeclaredProject
 from haop.application.override import Override
 
 
@@ -20,12 +22,18 @@ def service(override: Override, private: Path) -> Mapping[str, Any]:
 
 def configuration(override: Override, private: Path, *services: str) -> dict[str, Any]:
     """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
-    with project(override, private) as own:
+    with user_project(override, private) as own:
         return compose_project.configuration(own, *services)
 
 
+def declarations(override: Override) -> DeclaredProject:
+    """Return the services and mounts of the user's own files. Raises `CommandFailed` if Compose cannot read them."""
+    with tempfile.TemporaryDirectory() as private, user_project(override, Path(private)) as own:
+        return declared.read(own, override.service)
+
+
 @contextmanager
-def project(override: Override, private: Path) -> Iterator[ComposeProject]:
+def user_project(override: Override, private: Path) -> Iterator[ComposeProject]:
     """The project of the user's own files, for the duration of the block."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
     text = override_file.user_text(file)

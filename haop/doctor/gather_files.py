@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from haop.application import data_mounts, declared, mount_limits
+from haop.application import data_mounts, mount_limits, without_override
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.application.data_mounts import DataMount
 from haop.application.declared import Site
@@ -60,7 +60,7 @@ def _mounts(project: Project, lines: Override) -> tuple[Sequence[DataMount], Map
         undo=(),
         override=lines,
     )
-    stack, site = declared.read(lines), Site.of(lines.project)
+    stack, site = without_override.declarations(lines), Site.of(lines.project)
     containers = data_mounts.containers_of(Containers("", None), site)
     own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in stack.services]
     return data_mounts.find(stack, site, mount_limits.examine(project.root, project.spec, adoption), own)

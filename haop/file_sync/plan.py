@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from haop.application import declared, override_file
+from haop.application import override_file, path_origins, without_override
 from haop.application.data_mounts import OF_DATABASE, UNDECLARED, DataMount
 from haop.application.declared import DeclaredMount, Site
 from haop.application.mount_limits import MountLimits
@@ -44,7 +44,7 @@ class SyncPlan:
         if not location.startswith("/"):
             return self.record.includes(location)
         path = os.path.realpath(location)
-        if is_excluded(declared.relative(path, self.record.folder), self.exclude):
+        if is_excluded(path_origins.relative(path, self.record.folder), self.exclude):
             return False
         return self.record.includes(path)
 
@@ -159,7 +159,7 @@ def verify(plan: SyncPlan, lines: Override, limit: MountLimits) -> None:
     """After the copy: raise `HaopError` unless Compose would mount what was copied."""
     site = Site.of(lines.project)
     try:
-        stack = declared.read(lines)
+        stack = without_override.declarations(lines)
     except CommandFailed as error:
         hint = "provide the file or variable that it needs; then: haop follow"
         raise HaopError(f"Compose cannot read the copy in {site.folder}: {error.message}", hint=hint) from error
@@ -182,7 +182,7 @@ def _own_sources(lines: Override) -> dict[tuple[str, str], str]:
     """Files that are here already decide: the user may have changed a path in them."""
     if any(map(os.path.exists, override_file.compose_files(lines))):
         with suppress(CommandFailed):  # the copy completes them
-            own = declared.read(lines)
+            own = without_override.declarations(lines)
             return {_key(each): each.source for each in own.mounts if each.source}
     return {}
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from haop.application import data_mounts, declared, images, mount_limits
+from haop.application import data_mounts, images, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_mounts import SERVICE, DataMount
 from haop.application.declared import DeclaredMount, Site
@@ -48,7 +48,7 @@ def examine(project: Project, *, only_places: bool = False) -> Survey | None:
     if not Path(lines.project.folder).is_dir():
         return Survey(problem=f"the folder {lines.project.folder} is gone; after a rename, haop up finds it")
     try:
-        stack = declared.read(lines)
+        stack = without_override.declarations(lines)
     except CommandFailed as error:
         return Survey(problem=error.message)
     except (OSError, UnicodeError) as error:

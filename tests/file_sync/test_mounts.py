@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.application import compose_project, data_mounts, declared, mount_limits
+from haop.application import compose_project, data_mounts, declared, mount_limits, without_override
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import PROJECT, Site
@@ -72,7 +72,7 @@ def _without_engine():
 def source(tmp_path_factory):
     lines = written(tmp_path_factory.mktemp("first") / "shop", COMPOSE)
     Path(lines.project.folder, "linked").symlink_to("../disk")
-    stack = declared.read(lines)
+    stack = without_override.declarations(lines)
     places, omitted = data_mounts.find(stack, Site.of(lines.project), limits_of(lines), [])
     return lines, Survey(project=stack.project, places=places, omitted=omitted, operator=4321)
 
@@ -150,7 +150,23 @@ def test_each_uncopied_place_has_a_reason(source):
 def test_a_written_name_stays_although_the_folder_has_it_too(source, tmp_path, top, env):
     lines = written(tmp_path / "shop", top + COMPOSE)
     (tmp_path / "shop" / ".env").write_text(env)
-    assert (declared.read(lines).project, source[1].project) == ("shop", PROJECT)
+    assert (without_override.declarations(lines).project, source[1].project) == ("shop", PROJECT)
+
+
+def test_a_path_keeps_its_origin_and_has_no_temporary_part(tmp_path):
+    folder, beyond_root = tmp_path / "shop", "../" * (len(tmp_path.parts) + 1)
+    volumes = ["${PWD}:${PWD}", f"{folder}/fixed:/1", f"{beyond_root}srv:/2", "/mirror${PWD}:/3"]
+    own = {"include": ["../jobs.yaml"], "services": {"web": {"image": "web", "volumes": volumes}}}
+    (tmp_path / "jobs.yaml").write_text("services: {job: {image: job, volumes: [./jobs:/4, ~/jobs:/5]}}")
+    found = declared.read(written(folder, json.dumps(own)).project, "db")
+    assert {each.target: each.source for each in found.mounts} == {
+        str(folder): ".",
+        "/1": f"{folder}/fixed",
+        "/2": "/srv",
+        "/3": f"/mirror{folder}",
+        "/4": "../jobs",
+        "/5": "~/jobs",
+    }
 
 
 def test_the_follower_applies_its_own_limits(source, tmp_path):

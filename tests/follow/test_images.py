@@ -61,7 +61,7 @@ def promoted(folder, monkeypatch):
     project = SimpleNamespace(name=made.name, folder=str(folder), files=[f"{folder}/compose.yaml"], env_files=[])
     for module in (service_images, stale_services, starting):
         monkeypatch.setattr(module, "override_of", lambda _project: SimpleNamespace(project=project, service="db"))
-    monkeypatch.setattr(service_images.declared, "read", lambda _lines: made)
+    monkeypatch.setattr(service_images.without_override, "declarations", lambda _lines: made)
     monkeypatch.setattr(starting.override_file, "is_written", bool)
     monkeypatch.setattr(starting.synced_mounts, "active", bool)
     monkeypatch.setattr(stale_services, "audit", Mock())

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from haop.application import declared, images
+from haop.application import images, without_override
 from haop.application.declared import Site
 from haop.application.override_record import override_of
 from haop.docker.containers import Containers
@@ -94,7 +94,7 @@ class ServiceImages:
         """Empty in the guard, which does not see the application's folder."""
         if self._lines and self._project.uses_folder:
             with suppress(HaopError, OSError, UnicodeError):  # the drill reports that, and so does a start
-                return declared.read(self._lines).services
+                return without_override.declarations(self._lines).services
         return {}
 
     def _by_name(self, named: Iterable[tuple[str, RunningService]]) -> list[SourceImage]:
