@@ -13,12 +13,10 @@ from haop.application import mount_limits, path_origins
 from haop.application.declared import DeclaredMount, DeclaredProject, Site
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.application.omissions import Omission
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 
-UNDECLARED = "mounted, but not by the Compose files that haop knows"
-OF_DATABASE = "only the database mounts it"
-ANONYMOUS, SINGLE_FILE = "an anonymous volume", "a single file outside the folder"
 SERVICE = "com.docker.compose.service"
 _SOCKETS = ("/run/postgresql", "/var/run/postgresql")
 _MOST_LINKS = 40
@@ -46,7 +44,8 @@ def find(
 ) -> tuple[tuple[DataMount, ...], dict[str, str]]:
     """The places, and the other mounts by name with the reason."""
     places: dict[str, DataMount] = {}
-    omitted, rest = {}, []
+    omitted: dict[str, str] = {}
+    rest = []
     sockets = {each.source for each in stack.mounts if each.target in _SOCKETS}
     for mount in (DeclaredMount(service="", target="", source=COMPOSE_FOLDER), *stack.mounts):
         source = limit.bound.get(site.locate(mount.source), mount.source)
@@ -54,11 +53,11 @@ def find(
         if why := _why_not(mount, location, limit):
             omitted[mount.name] = why
         elif mount.source in sockets:
-            omitted[mount.name] = "the database's socket"
+            omitted[mount.name] = Omission.DATABASE_SOCKET
         elif mount.is_file or _is_file(location):
-            rest.append((mount.name, location, SINGLE_FILE))
+            rest.append((mount.name, location, Omission.SINGLE_FILE))
         elif mount.service and mount.service not in stack.services:
-            rest.append((mount.name, location, OF_DATABASE))
+            rest.append((mount.name, location, Omission.ONLY_DATABASE))
         else:
             new = DataMount(mount=mount, location=location, leads_to=_behind_links(source, limit.folder))
             known = places.get(location, new)
@@ -85,12 +84,12 @@ def is_private(location: str) -> bool:
 
 def _why_not(mount: DeclaredMount, location: str, limit: MountLimits) -> str | None:
     if not mount.source:
-        return ANONYMOUS
+        return Omission.ANONYMOUS
     if mount.storage:
         return mount_limits.other_storage(mount.storage)
     with suppress(OSError):
         if location.startswith("/") and Path(location).is_socket():
-            return "a socket"
+            return Omission.SOCKET
     return limit.why_not(location)
 
 
@@ -109,9 +108,9 @@ def _undeclared(
         for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
             location = mount.get("Name") or os.path.realpath(mount["Source"])
             if is_anonymous(location):
-                yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, ANONYMOUS
+                yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, Omission.ANONYMOUS
             elif container["State"] == "running" and location not in known and not _is_file(location):
-                yield location, location, limit.why_not(location) or UNDECLARED
+                yield location, location, limit.why_not(location) or Omission.UNDECLARED
 
 
 def _behind_links(source: str, folder: str) -> str:

@@ -11,16 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from haop.application import declared
-from haop.application.adoption_record import AdoptionRecord
-from haop.backup.config import archives
+from haop.application.compose_project import ComposeProject
+from haop.application.omissions import Omission
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.model.config.spec import ClusterSpec
 from haop.project.location import adopted_projects
 from haop.project.placement import HOMES
 
-_SYSTEM, _DATA, _OWN = "a system path", "the database's data", "haop's own"
-HOME = "a user's home"
 _SYSTEM_TREES = (
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/proc", "/run", "/sbin", "/snap", "/sys", "/usr",
     "/var/lib/apt", "/var/lib/containerd", "/var/lib/containers", "/var/lib/docker", "/var/lib/dpkg", "/var/lib/rpm",
@@ -57,14 +55,14 @@ class MountLimits:
                 return reason
         if not location.startswith("/"):
             if not _VOLUME.fullmatch(location):
-                return "no name of a volume"
-            return _OWN if location.startswith(self.volume_prefixes) else None
+                return Omission.INVALID_NAME
+            return Omission.HAOP_FILES if location.startswith(self.volume_prefixes) else None
         if location in self.homes and location != self.folder:
-            return HOME
+            return Omission.USER_HOME
         trees = [tree for tree in self.system if is_in(location, tree)]
         if is_in(location, self.folder):
             trees = [tree for tree in trees if not is_below(self.folder, tree)]
-        return _SYSTEM if trees or location in _SYSTEM_FOLDERS else None
+        return Omission.SYSTEM_PATH if trees or location in _SYSTEM_FOLDERS else None
 
     def private(self, locations: Collection[str]) -> set[str]:
         """The paths in these places that are left out."""
@@ -75,10 +73,19 @@ class MountLimits:
         return inside(paths, locations)
 
 
-def examine(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimits:
-    """For the cluster in that folder, which need not exist yet."""
-    assert adoption.override
-    spec, folder = spec.whole or spec, os.path.realpath(adoption.override.project.folder)
+def examine(
+    root: Path, spec: ClusterSpec, project: ComposeProject, *, data_volume: str | None, repositories: Iterable[str]
+) -> MountLimits:
+    """Return what must not be copied from or to this machine.
+
+    Args:
+        root: the project folder of the cluster, which need not exist yet.
+        spec: that cluster.
+        project: the application.
+        data_volume: the volume or folder in which the application's database service had its data.
+        repositories: the folders and volumes with haop's backups.
+    """
+    spec, folder = spec.whole or spec, os.path.realpath(project.folder)
     docker_root, volumes = _ask_docker()
     bound, closed = {}, dict(_shared_file_systems())
     for volume in volumes:
@@ -88,12 +95,12 @@ def examine(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLim
         if storage := declared.storage_of(volume["Driver"], options):
             closed[name] = other_storage(storage)
         if IDENTITY in (volume.get("Labels") or {}):
-            closed[name] = _OWN
-    data = [adoption.taken.volume, *spec.application.volumes.values()]
+            closed[name] = Omission.HAOP_FILES
+    data = [each for each in (data_volume, *spec.application.volumes.values()) if each]
     data += [bound[each] for each in data if each in bound]
-    closed |= dict.fromkeys(_forms(data), _DATA)
-    closed |= dict.fromkeys(_forms([root, HOMES, *adopted_projects(Path(folder))]), _OWN)
-    closed |= dict.fromkeys(_forms(each.repository for each in archives(spec.sidecars).values()), "haop's backups")
+    closed |= dict.fromkeys(_forms(data), Omission.DATABASE_DATA)
+    closed |= dict.fromkeys(_forms([root, HOMES, *adopted_projects(Path(folder))]), Omission.HAOP_FILES)
+    closed |= dict.fromkeys(_forms(repositories), Omission.BACKUPS)
     homes = _forms([Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)])
     of_homes = (Path(home, name) for home in homes for name in _OF_A_HOME)
     return MountLimits(
@@ -107,7 +114,7 @@ def examine(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLim
 
 
 def other_storage(kind: str) -> str:
-    return "only in memory" if kind == "tmpfs" else f"on {kind}, which both machines may share"
+    return Omission.IN_MEMORY if kind == "tmpfs" else f"on {kind}, which both machines may share"
 
 
 def is_in(path: str, folder: str) -> bool:

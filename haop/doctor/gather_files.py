@@ -3,12 +3,14 @@
 from collections.abc import Mapping, Sequence
 
 from haop.application import data_mounts, mount_limits, without_override
-from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
+from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_mounts import DataMount
 from haop.application.declared import Site
 from haop.application.mount_names import excluded_in, is_excluded
+from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.application.override_record import override_of
+from haop.backup.config import archives
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
@@ -19,7 +21,7 @@ from haop.peer.settings import link_of
 from haop.project import Project
 
 # The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
-_WITH_FILES = {data_mounts.UNDECLARED, data_mounts.ANONYMOUS, data_mounts.SINGLE_FILE, mount_limits.HOME}
+_WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME}
 
 
 def examine(project: Project) -> tuple[str, ...] | Gap:
@@ -52,15 +54,13 @@ def uncopied(
 
 def _mounts(project: Project, lines: Override) -> tuple[Sequence[DataMount], Mapping[str, str]]:
     # After a move to hosts, the record of the adoption and its volume belong to the old cluster.
-    adoption = AdoptionRecord.read(project.root) or AdoptionRecord(
-        container="",
-        id="",
-        taken=AdoptedVolume(volume="", mount="", before="", after=""),
-        accounts=(),
-        undo=(),
-        override=lines,
-    )
+    adoption = AdoptionRecord.read(project.root)
+    volume = adoption.taken.volume if adoption else None
+    repositories = [each.repository for each in archives(project.whole.spec.sidecars).values()]
     stack, site = without_override.declarations(lines), Site.of(lines.project)
     containers = data_mounts.containers_of(Containers("", None), site)
     own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in stack.services]
-    return data_mounts.find(stack, site, mount_limits.examine(project.root, project.spec, adoption), own)
+    limits = mount_limits.examine(
+        project.root, project.spec, lines.project, data_volume=volume, repositories=repositories
+    )
+    return data_mounts.find(stack, site, limits, own)

@@ -9,10 +9,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from haop.application import override_file, path_origins, without_override
-from haop.application.data_mounts import OF_DATABASE, UNDECLARED, DataMount
+from haop.application.data_mounts import DataMount
 from haop.application.declared import DeclaredMount, Site
 from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
+from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.file_sync import disk_space, private_parents, recording
@@ -94,7 +95,11 @@ def make(
     sizes = measure(names)
     files = [name for name in names if not sizes[name].is_folder]
     omitted |= declined | dict.fromkeys(files, "no folder")
-    lasting = [name for name, why in omitted.items() if why not in {_EXCLUDED, _NEW, OF_DATABASE, UNDECLARED}]
+    lasting = [
+        name
+        for name, why in omitted.items()
+        if why not in {_EXCLUDED, _NEW, Omission.ONLY_DATABASE, Omission.UNDECLARED}
+    ]
     lasting += [name for name in (earlier.declined if earlier else ()) if omitted.get(name) == _NEW]
     record = recording.new_record([each for each in found if each.name not in files], names, limit, lasting, survey)
     return SyncPlan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)

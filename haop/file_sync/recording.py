@@ -62,7 +62,7 @@ def source_record(
         synced_mount(each.mount, each.location, site, maps_operator=chosen.get(each.mount.name, False))
         for each in found.places
     ]
-    return new_record(offered, chosen, mount_limits.examine(project.root, project.spec, adoption), declined, found)
+    return new_record(offered, chosen, survey.limits(project.root, project.spec, adoption), declined, found)
 
 
 def refresh(project: Project) -> None:
@@ -70,7 +70,7 @@ def refresh(project: Project) -> None:
     record, adoption = synced_mounts.record(project.records), survey.completed_adoption(project)
     if not ((before := record.read()) and adoption and adoption.override):
         return
-    limit, name = mount_limits.examine(project.root, project.spec, adoption), adoption.override.project.name
+    limit, name = survey.limits(project.root, project.spec, adoption), adoption.override.project.name
     relocated = (_relocated(each, before.folder, limit.folder, name) for each in before.places)
     allowed = tuple(each for each in relocated if not limit.why_not(each.location))
     private = {moved_path(each, before.folder, limit.folder) for each in before.private}

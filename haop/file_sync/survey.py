@@ -12,10 +12,13 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_mounts import SERVICE, DataMount
 from haop.application.declared import DeclaredMount, Site
 from haop.application.images import ServiceImage
+from haop.application.mount_limits import MountLimits
+from haop.backup.config import archives
 from haop.docker import helpers
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed
 from haop.model.config import reading
+from haop.model.config.spec import ClusterSpec
 from haop.peer.settings import TABLE, link_of
 from haop.project import CONFIG, Project
 
@@ -57,9 +60,7 @@ def examine(project: Project, *, only_places: bool = False) -> Survey | None:
     containers = [
         each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != lines.service
     ]
-    places, omitted = data_mounts.find(
-        stack, site, mount_limits.examine(project.root, project.spec, adoption), containers
-    )
+    places, omitted = data_mounts.find(stack, site, limits(project.root, project.spec, adoption), containers)
     found = Survey(project=stack.project, places=places, omitted=omitted, exclude=_exclude(project))
     if only_places:
         return found
@@ -79,6 +80,15 @@ def examine(project: Project, *, only_places: bool = False) -> Survey | None:
         operator=os.geteuid(),
         users=users,
         images=tuple(used),
+    )
+
+
+def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimits:
+    """Return what is never synced from or to the adopted cluster in the folder `root`, which need not exist yet."""
+    assert adoption.override
+    repositories = [each.repository for each in archives((spec.whole or spec).sidecars).values()]
+    return mount_limits.examine(
+        root, spec, adoption.override.project, data_volume=adoption.taken.volume, repositories=repositories
     )
 
 

@@ -88,7 +88,7 @@ def limits_of(lines):
     folder = lines.project.folder
     taken = AdoptedVolume(volume=f"{folder}/data/postgres", mount="/var/lib/postgresql/data", before=".", after="haop")
     record = AdoptionRecord(container="db", id="1", taken=taken, accounts=(), undo=(), override=lines)
-    return mount_limits.examine(Path(folder, "shop-ha"), specification(CONFIG.replace("FOLDER", folder)), record)
+    return survey.limits(Path(folder, "shop-ha"), specification(CONFIG.replace("FOLDER", folder)), record)
 
 
 def lines_in(folder, source):

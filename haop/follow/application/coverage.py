@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.application import data_mounts
 from haop.application.declared import Site
 from haop.application.mount_names import is_excluded, unused_entries
+from haop.application.omissions import Omission
 from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
@@ -74,9 +74,7 @@ def uncopyable(project: Project) -> list[str]:
     with tolerated("the application's mounts were not examined", HaopError, OSError):
         if (record := synced_mounts.active(project)) and (found := survey.examine(project, only_places=True)):
             report, exclude = running_services.of_source(project.records), (*found.exclude, *their_exclude(project))
-            names = {
-                name for name, why in found.omitted.items() if why in {data_mounts.ANONYMOUS, data_mounts.SINGLE_FILE}
-            }
+            names = {name for name, why in found.omitted.items() if why in {Omission.ANONYMOUS, Omission.SINGLE_FILE}}
             names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {
                 *record.declined
             }
@@ -91,7 +89,7 @@ def of_mounts(found: Survey, record: SyncedMounts, exclude: Sequence[str], comma
     """Pure."""
     missing = [each.mount.name for each in found.places if not record.includes(each.location)]
     missing = [name for name in missing if name not in record.declined and not is_excluded(name, exclude)]
-    undeclared = [name for name, why in found.omitted.items() if why == data_mounts.UNDECLARED]
+    undeclared = [name for name, why in found.omitted.items() if why == Omission.UNDECLARED]
     undeclared = [name for name in undeclared if not is_excluded(name, exclude)]
     if missing or undeclared:
         declare = f"name {', '.join(undeclared)} in the Compose files or their .env; then " if undeclared else ""
@@ -115,7 +113,7 @@ def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> di
     """The mounts of the source's containers that the Compose files here lack: they may be older, edited or fewer."""
     report = running_services.of_source(project.records)
     return {
-        location: data_mounts.UNDECLARED
+        location: Omission.UNDECLARED
         for service, target, location in (report.uncopied() if report else ())
         if location and (service, target) not in found.targets and location not in record.declined
     }

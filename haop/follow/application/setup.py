@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.application import compose_project, data_mounts, mount_limits, mount_names, override_file
+from haop.application import compose_project, data_mounts, mount_names, override_file
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.declared import PROJECT, Site
 from haop.application.override_record import override_of
@@ -13,7 +13,7 @@ from haop.cluster import Cluster
 from haop.docker import helpers
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
-from haop.file_sync import containers, plan, private_parents, sizes, synced_mounts
+from haop.file_sync import containers, plan, private_parents, sizes, survey, synced_mounts
 from haop.file_sync.plan import SyncPlan
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
@@ -129,7 +129,7 @@ def examine(
     made = plan.make(
         found,
         lines,
-        mount_limits.examine(root, spec, adoption),
+        survey.limits(root, spec, adoption),
         measure,
         exclude=exclude,
         earlier=synced_mounts.record(records_of(root)).read() if adoption == AdoptionRecord.read(root) else None,
@@ -160,7 +160,7 @@ def first_sync(cluster: Cluster, chosen: SyncPlan, progress: Progress) -> None:
         raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
     if not override_file.is_written(adoption.override):  # a checkout may have removed them on the source
         override_file.write(adoption.override)
-    plan.verify(chosen, adoption.override, mount_limits.examine(project.root, project.spec, adoption))
+    plan.verify(chosen, adoption.override, survey.limits(project.root, project.spec, adoption))
 
 
 def renew_images(project: Project, operator: Operator, chosen: SyncPlan | None = None) -> None:
