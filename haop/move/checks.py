@@ -1,10 +1,13 @@
 """What a move refuses before it copies anything. `--dry-run` runs the same checks."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from haop.cluster import Cluster
+from haop.engines.base import Replaceable
 from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import VOTER
+from haop.model.config.spec import slot_of
 from haop.model.service import Endpoint
 from haop.move import adopted_service, image
 from haop.move.stage import Stage, stage_of
@@ -55,3 +58,17 @@ def require_target(new: Cluster, endpoint: Endpoint) -> None:
     if new.project.spec.deployment.has_service_network and endpoint.host.startswith("127."):
         hint = "give the hosts addresses of their own, or move the data with pg_dump"
         raise Refused(f"the containers of {root} cannot reach {endpoint} of this machine", hint=hint)
+
+
+def uncopied_slots(old: Cluster) -> Sequence[str]:
+    """The replication slots that haop did not create, which the new cluster will not have."""
+    spec, observed = old.project.spec, old.engine.observe()
+    known = {node.slot for node in spec.nodes} | {*map(slot_of, spec.hosts.followers)}
+    known |= {slot for sidecar in spec.sidecars.values() for slot in sidecar.slots}
+    return [slot.name for slot in observed.primary.server.slots if slot.name not in known] if observed.primary else []
+
+
+def movable_engine(cluster: Cluster) -> Replaceable:
+    if not isinstance(cluster.engine, Replaceable):
+        raise Refused(f"{cluster.project.root}: its engine cannot be moved", hint="move the data with pg_dump")
+    return cluster.engine

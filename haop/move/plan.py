@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.cluster import Cluster
-from haop.move import procedure, services
+from haop.move import checks, services
 from haop.move.stage import Stage, stage_of
 from haop.operations.init import ALLOW_REMARK
 from haop.project import differences, moved
@@ -53,7 +53,7 @@ def _differences(old: Cluster, new: Cluster, reasons: Mapping[str, str]) -> tupl
 def _warnings(old: Cluster, new: Cluster, folder: Path) -> Iterator[str]:
     for finding in unlogged.warnings(old, "after the move"):
         yield f"{finding.message}; {finding.hint}"
-    for slot in procedure.uncopied_slots(old):
+    for slot in checks.uncopied_slots(old):
         yield f"the replication slot {slot} is not copied: create it again afterwards"
     if not (hosts := new.project.spec.hosts) or new.project.spec.application.service:
         return

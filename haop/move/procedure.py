@@ -4,20 +4,18 @@ The new cluster begins as a copy that keeps replicating. Writes stop only from t
 whose last WAL record the new one must have, until the new one is promoted. The old cluster is kept, and cannot start.
 """
 
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 
 from haop.application import database_service
 from haop.cluster import Cluster
 from haop.cluster.feature import stop_features
 from haop.endpoint import network
 from haop.engines import work
-from haop.engines.base import Replaceable
 from haop.errors import HaopError, Refused
-from haop.model.config.spec import slot_of
 from haop.model.lsn import Lsn
-from haop.model.service import State
-from haop.move import adopted_service, image, services
+from haop.model.service import Endpoint
+from haop.move import adopted_service, checks, image, services
 from haop.move.checks import primary_of, require_destination, require_target
 from haop.move.stage import Stage, stage_of
 from haop.operations import outage, render, status, up
@@ -31,7 +29,6 @@ from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.state.core import replacement
 from haop.state.core.move import Arrival, Departure
 from haop.system.progress import Progress
-from haop.system.tolerance import tolerated
 
 
 def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None]) -> status.Assessment:
@@ -48,10 +45,145 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
         NoPrimary: the old cluster has no primary.
         HaopError: a step failed; the hint says what to do.
     """
-    with ExitStack() as stopped:
-        return _move(
-            old, new, progress, confirm, lambda: stopped.enter_context(_Outage(old, new, progress).ended_on_error())
-        )
+    return _Move(old, new, progress).run(confirm)
+
+
+def interruption_message(old: Cluster, new: Cluster) -> str:
+    """The message after Ctrl-C: which cluster accepts writes, and how to complete the move."""
+    writable = next((each.project.root for each in (old, new) if each.engine.observe().primary), None)
+    state = f"the cluster in {writable} accepts writes" if writable else "writes are stopped"
+    return f"{state}; to complete the move, repeat the same command"
+
+
+class _Move:
+    """The steps of a move. `run` has their order, and the write with which each `Stage` begins."""
+
+    def __init__(self, old: Cluster, new: Cluster, progress: Progress) -> None:
+        self._old, self._new, self._progress = old, new, progress
+
+    def run(self, confirm: Callable[[], None]) -> status.Assessment:
+        """Carry out the move, or the rest of an interrupted one, and return the status of the new cluster."""
+        with ExitStack() as until_the_end:
+            with self._audited():
+                if self._stage() is not Stage.DEPARTED:
+                    primary, endpoint = self._prepare()
+                    with self._new.runtime.reverse_tunnel(endpoint) as reachable:
+                        self._record_copying(reachable)
+                        self._clone()
+                        self._rehearse()
+                        confirm()
+                        with guard_hold.hold(self._old.project):
+                            self._catch_up(primary)
+                            until_the_end.enter_context(_Outage(self._old, self._new, self._progress).ended_on_error())
+                            self._stop_services()
+                        self._record_stopping(primary)
+                        last = self._stop_writes()
+                        self._record_departed(primary, last)
+                self._promote()
+            return self._start_new_cluster()
+
+    @contextmanager
+    def _audited(self) -> Iterator[None]:
+        """Record the block in the audit trails of both clusters."""
+        old, new = self._old.project, self._new.project
+        # Without its own event, the new cluster's notifier would report the promotion as a failover.
+        with audited(old, "move") as outcome, audited(new, "move") as arrival:
+            outcome.detail, arrival.detail = f"to {new.root}", f"from {old.root}"
+            yield
+
+    def _stage(self) -> Stage:
+        return stage_of(self._old.project, self._new.project)
+
+    def _prepare(self) -> tuple[str, Endpoint]:
+        """Check both clusters, tidy up after an earlier attempt, and return the old primary with its address."""
+        old, new = self._old, self._new
+        for cluster in (old, new):
+            checks.movable_engine(cluster)  # refuses before anything changes
+        if self._stage() is Stage.STOPPING:  # an earlier move was interrupted while it stopped the nodes
+            up.up(old, self._progress, lambda _plan: True, declarations=False)
+        primary = primary_of(old)
+        endpoint = old.runtime.endpoint(primary)
+        require_target(new, endpoint)
+        if self._stage() is Stage.COPYING:
+            _stop_edited_copy(new, self._progress)
+        image.keep_settings(old, primary)
+        return primary, endpoint
+
+    def _record_copying(self, source: Endpoint) -> None:
+        moved.set_arrival(self._new.project, Arrival(str(self._old.project.root), source.host, source.port))
+
+    def _clone(self) -> None:
+        """Start the new cluster as a standby of the old one."""
+        old, new, progress = self._old, self._new, self._progress
+        render.write_stack(new, progress, is_urgent=True)  # a cluster that has moved refuses `haop render`
+        apply(new, progress, new.engine.services())
+        _admit(old, new)
+        checks.movable_engine(new).follow(progress)
+        services.begin_offsite_line(old, new)
+
+    def _rehearse(self) -> None:
+        """Verify that the new cluster can serve the clients, while the old one still does."""
+        _require_same_collations(self._new)
+        adopted_service.rehearse(self._old, self._new, self._progress)
+        network.rehearse(self._new, self._progress)
+
+    def _catch_up(self, primary: str) -> None:
+        """Make a checkpoint on the old primary, and wait until the new cluster has it, so that the outage is short."""
+        old = self._old
+        if primary_of(old) != primary:
+            raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
+        with self._progress.step("checkpoint; the new cluster catches up"):
+            checks.movable_engine(self._new).await_final_record(
+                work.prepare_hand_over(old.runtime, primary, old.accounts.admin)
+            )
+
+    def _stop_services(self) -> None:
+        """Stop the old cluster's features, and pause its guard."""
+        stop_features(self._old)
+        guard_hold.pause(self._old.project, None, guard_hold.REPLACING)
+
+    def _record_stopping(self, primary: str) -> None:
+        intent.begin(self._old.project, "move", primary)
+
+    def _stop_writes(self) -> Lsn:
+        """Lead the clients to the new cluster, stop the old one, and return its last record once that has arrived."""
+        try:
+            database_service.lead_to(self._new, self._progress)
+            network.take_over(self._old, self._new, self._progress)
+            last = checks.movable_engine(self._old).retire(self._progress)
+            checks.movable_engine(self._new).await_final_record(last)
+        except HaopError as error:
+            hint = "nothing was promoted; remove the cause, then repeat the command"
+            raise HaopError(f"the move failed: {error.message}", hint=hint) from error
+        return last
+
+    def _record_departed(self, primary: str, last: Lsn) -> None:
+        moved.set_departure(self._old.project, Departure(str(self._new.project.root), primary, str(last)))
+
+    def _promote(self) -> None:
+        """Fence the old cluster, which has departed, and promote the new one unless it has a primary."""
+        old, new = self._old, self._new
+        departure = moved.departure(old.project)
+        assert departure
+        require_destination(old, new.project.root)
+        if new.engine.observe().primary:
+            return
+        last = Lsn.parse(departure.last)
+        if old.engine.observe().primary:
+            moved.set_departure(old.project, None)  # it was started again; clients may have written since
+            raise HaopError(f"the cluster in {old.project.root} accepts writes again", hint="repeat the command")
+        checks.movable_engine(old).seal()
+        intent.clear(old.project)
+        moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
+        checks.movable_engine(new).take_over(last, self._progress)
+
+    def _start_new_cluster(self) -> status.Assessment:
+        """Stop the old cluster's remaining services, and start all of the new one as `haop up` does."""
+        services.stop(self._old)
+        replacement.begin(self._new.project, "move")
+        moved.set_departure(self._new.project, None)
+        moved.set_arrival(self._new.project, None)
+        return up.up(self._new, self._progress, lambda _plan: True)
 
 
 class _Outage(outage.Outage):
@@ -91,148 +223,6 @@ class _Outage(outage.Outage):
         else:
             command = f"haop -C {new} move --back"
         return f"remove the cause, then: {command}"
-
-
-def _move(
-    old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None], before_stop: Callable[[], None]
-) -> status.Assessment:
-    # Without its own event, the new cluster's notifier would report the promotion as a failover.
-    with audited(old.project, "move") as outcome, audited(new.project, "move") as arrival:
-        outcome.detail, arrival.detail = f"to {new.project.root}", f"from {old.project.root}"
-        if stage_of(old.project, new.project) is not Stage.DEPARTED:
-            _hand_over(old, new, progress, confirm, before_stop)
-        departure = moved.departure(old.project)
-        assert departure
-        require_destination(old, new.project.root)
-        if not new.engine.observe().primary:
-            _promote(old, new, Lsn.parse(departure.last), progress)
-    services.stop(old)
-    replacement.begin(new.project, "move")
-    moved.set_departure(new.project, None)
-    moved.set_arrival(new.project, None)
-    return up.up(new, progress, lambda _plan: True)
-
-
-def unfenceable_reason(cluster: Cluster) -> str | None:
-    """Why the abandoned cluster cannot be fenced, or None if haop can keep it from accepting writes.
-
-    Raises:
-        Refused: the cluster is accepting writes.
-    """
-    observed, root = cluster.engine.observe(), cluster.project.root
-    if observed.primary:
-        hint = f"move back with its writes: haop move --back; or stop it: haop -C {root} down"
-        raise Refused(f"the cluster in {root} accepts writes", hint=hint)
-    if unreachable := [node.name for node in observed.nodes if node.service.state is State.UNKNOWN]:
-        return f"the hosts of {', '.join(unreachable)} do not answer"
-    return _engine(cluster).unsealable_reason()
-
-
-def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_fenced: bool) -> status.Assessment:
-    """Put the source of a move back into service, without the writes of its successor.
-
-    Args:
-        old: the cluster to reinstate.
-        new: its successor, if its folder still exists.
-        progress: reports each step.
-        assume_fenced: the operator has confirmed that the successor will never accept writes.
-
-    Raises:
-        HaopError: the successor could not be fenced, and `assume_fenced` is false.
-    """
-    departure = moved.departure(old.project) or (moved.departure(new.project) if new else None)
-    assert departure, "one has moved to the other"
-    if new:
-        with tolerated(f"the cluster in {new.project.root} was not fenced") if assume_fenced else nullcontext():
-            _engine(new).seal()
-        services.stop(new)
-        services.begin_offsite_line(new, old)
-        moved.set_departure(new.project, Departure(str(old.project.root), departure.primary, departure.last))
-    if moved.arrival(old.project):  # it has followed its successor since, and has some of its writes
-        _engine(old).take_over(Lsn.parse(departure.last), progress)
-    else:
-        intent.begin(old.project, "move", departure.primary)  # `up` makes that node the primary again
-    replacement.begin(old.project, replacement.MOVE_BACK, are_older=True)
-    moved.set_arrival(old.project, None)
-    moved.set_departure(old.project, None)
-    return up.up(old, progress, lambda _plan: True)
-
-
-def uncopied_slots(old: Cluster) -> Sequence[str]:
-    """The replication slots that haop did not create, which the new cluster will not have."""
-    spec, observed = old.project.spec, old.engine.observe()
-    known = {node.slot for node in spec.nodes} | {*map(slot_of, spec.hosts.followers)}
-    known |= {slot for sidecar in spec.sidecars.values() for slot in sidecar.slots}
-    return [slot.name for slot in observed.primary.server.slots if slot.name not in known] if observed.primary else []
-
-
-def interruption_message(old: Cluster, new: Cluster) -> str:
-    """The message after Ctrl-C: which cluster accepts writes, and how to complete the move."""
-    writable = next((each.project.root for each in (old, new) if each.engine.observe().primary), None)
-    state = f"the cluster in {writable} accepts writes" if writable else "writes are stopped"
-    return f"{state}; to complete the move, repeat the same command"
-
-
-def _engine(cluster: Cluster) -> Replaceable:
-    if not isinstance(cluster.engine, Replaceable):
-        raise Refused(f"{cluster.project.root}: its engine cannot be moved", hint="move the data with pg_dump")
-    return cluster.engine
-
-
-def _hand_over(
-    old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], None], before_stop: Callable[[], None]
-) -> None:
-    """Clone the old cluster into the new one, then stop the old one permanently: up to `Stage.DEPARTED`."""
-    old_engine, new_engine, runtime = _engine(old), _engine(new), new.runtime
-    if stage_of(old.project, new.project) is Stage.STOPPING:
-        # An earlier move was interrupted while it stopped the nodes.
-        up.up(old, progress, lambda _plan: True, declarations=False)
-    primary = primary_of(old)
-    endpoint = old.runtime.endpoint(primary)
-    require_target(new, endpoint)
-    if stage_of(old.project, new.project) is Stage.COPYING:
-        _stop_edited_copy(new, progress)
-    image.keep_settings(old, primary)
-    with runtime.reverse_tunnel(endpoint) as reachable:
-        moved.set_arrival(new.project, Arrival(str(old.project.root), reachable.host, reachable.port))
-        render.write_stack(new, progress, is_urgent=True)  # a cluster that has moved refuses `haop render`
-        apply(new, progress, new.engine.services())
-        _admit(old, new)
-        new_engine.follow(progress)
-        services.begin_offsite_line(old, new)
-        _require_same_collations(new)
-        adopted_service.rehearse(old, new, progress)
-        network.rehearse(new, progress)
-        confirm()
-        with guard_hold.hold(old.project):
-            if primary_of(old) != primary:
-                raise HaopError("the primary has changed meanwhile", hint="repeat the same command")
-            with progress.step("checkpoint; the new cluster catches up"):
-                new_engine.await_final_record(work.prepare_hand_over(old.runtime, primary, old.accounts.admin))
-            before_stop()
-            stop_features(old)
-            guard_hold.pause(old.project, None, guard_hold.REPLACING)
-        intent.begin(old.project, "move", primary)
-        try:
-            database_service.lead_to(new, progress)
-            network.take_over(old, new, progress)
-            last = old_engine.retire(progress)
-            new_engine.await_final_record(last)
-        except HaopError as error:
-            hint = "nothing was promoted; remove the cause, then repeat the command"
-            raise HaopError(f"the move failed: {error.message}", hint=hint) from error
-        moved.set_departure(old.project, Departure(str(new.project.root), primary, str(last)))
-
-
-def _promote(old: Cluster, new: Cluster, last: Lsn, progress: Progress) -> None:
-    """Fence the old cluster, which has departed, and let the new one take the writes."""
-    if old.engine.observe().primary:
-        moved.set_departure(old.project, None)  # it was started again; clients may have written since
-        raise HaopError(f"the cluster in {old.project.root} accepts writes again", hint="repeat the command")
-    _engine(old).seal()
-    intent.clear(old.project)
-    moved.set_departure(new.project, None)  # before promotion: both must never be marked as moved
-    _engine(new).take_over(last, progress)
 
 
 def _stop_edited_copy(new: Cluster, progress: Progress) -> None:

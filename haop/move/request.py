@@ -11,7 +11,7 @@ from haop import project
 from haop.cluster import Cluster, command_lock
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.move import checks, plan, procedure, services, successor
+from haop.move import abandonment, checks, plan, procedure, services, successor
 from haop.move.plan import Plan
 from haop.move.stage import Stage, stage_of
 from haop.operations.init import InitOptions
@@ -85,7 +85,7 @@ def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool)
     question = "Start this cluster again, without what was written since it moved?"
     with _locked(other) if other else nullcontext():
         planned = plan.of_abandonment(cluster, other)
-        problem = procedure.unfenceable_reason(other) if other else f"{planned.source} is gone"
+        problem = abandonment.unfenceable_reason(other) if other else f"{planned.source} is gone"
         danger = f"{problem}. If the other cluster runs, or ever starts again, two accept writes."
         if problem and is_dry_run:
             planned = replace(planned, warnings=(f"{danger} The move needs your answer in a terminal.",))
@@ -96,7 +96,7 @@ def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool)
             operator.confirm_in_person(f"{danger} {question}")
         else:
             operator.confirm(question)
-        assessment = procedure.reinstate(cluster, other, operator, assume_fenced=bool(problem))
+        assessment = abandonment.reinstate(cluster, other, operator, assume_fenced=bool(problem))
     return Outcome(planned, Arrived(cluster, assessment, accepted=("commits-lost",)))
 
 
