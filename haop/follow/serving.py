@@ -104,7 +104,7 @@ class Serving:
             self._fail(HaopError("the database confirms no commit", hint="see why: haop status"))
             return
         try:
-            self._application.require_running(self._operator)
+            self._application.services.require_running(self._operator)
             starting.consent(self._project).write(None)
         except HaopError as error:
             self._fail(error)
@@ -131,17 +131,19 @@ class Serving:
         with tolerated("the application's restart policies were not restored", HaopError, OSError):
             stopping.undo(self._project, starts=chosen.starts_application and chosen.way is Way.TAKE_BACK)
         if not chosen.starts_application:
-            self.command = application.command()
+            self.command = application.services.command()
             operator.announce(f"the database takes writes; start the application now: {self.command}")
             application.record_stale()
             return
         try:
             application.start(self._url(), operator)
         except HaopError as error:
-            operator.warn(f"the application did not start: {error.message}", error.hint or application.command())
+            operator.warn(
+                f"the application did not start: {error.message}", error.hint or application.services.command()
+            )
             self._fail(error)
             return
-        if missing := application.missing():
+        if missing := application.services.missing():
             operator.warn(f"not started, because the Compose files here lack them: {', '.join(missing)}")
         operator.remark("the application is started: point your DNS name or load balancer at this machine")
         with operator.step("leave the machine to the application's start"):

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.application import stopping
+from haop.application import services, stopping
 from haop.docker import other_project
 from haop.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
@@ -74,7 +74,7 @@ def docker(monkeypatch):
 
 @pytest.fixture
 def project(tmp_path, monkeypatch, docker):
-    for module in (starting, stopping, promotion_plan):
+    for module in (services, stopping, promotion_plan):
         monkeypatch.setattr(module, "override_of", lambda _project: LINES)
     monkeypatch.setattr(lease.locks, "command", lambda _project: None)
     pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="first", term=4))
@@ -181,7 +181,7 @@ def test_only_a_job_may_have_ended():
         container("slow", restarts=2, started_at=time.time() - 10),
         container("proxy", health="unhealthy"),
     ]
-    assert [each.split()[0] for each in starting.problems(found, ["web"])] == ["web", "seed", "worker", "slow", "proxy"]
+    assert [each.split()[0] for each in services.problems(found, ["web"])] == ["web", "seed", "worker", "slow", "proxy"]
 
 
 @pytest.mark.parametrize(
@@ -190,8 +190,8 @@ def test_only_a_job_may_have_ended():
 )
 def test_printed_command_starts_what_ran(project, docker, monkeypatch, *, ran, health, ending):
     docker.found["db"] = container("db", health=health)
-    monkeypatch.setattr(starting, "compose_command", lambda _lines: "docker compose up")
-    monkeypatch.setattr(starting.override_file, "is_written", lambda _lines: True)
-    monkeypatch.setattr(starting.compose_project, "service_names", lambda _project: ["db", "job", "web"])
-    monkeypatch.setattr(starting.compose_project, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
-    assert starting.Application(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"
+    monkeypatch.setattr(services, "compose_command", lambda _lines: "docker compose up")
+    monkeypatch.setattr(services.override_file, "is_written", lambda _lines: True)
+    monkeypatch.setattr(services.compose_project, "service_names", lambda _project: ["db", "job", "web"])
+    monkeypatch.setattr(services.compose_project, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
+    assert services.Services(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.application import images
+from haop.application import images, services
 from haop.docker.containers import Containers
 from haop.follow import serving
 from haop.follow.application import reporting, service_images, stale_services, starting
@@ -59,10 +59,10 @@ def promoted(folder, monkeypatch):
     require_compose()
     made = Promoted(folder)
     project = SimpleNamespace(name=made.name, folder=str(folder), files=[f"{folder}/compose.yaml"], env_files=[])
-    for module in (service_images, stale_services, starting):
+    for module in (service_images, stale_services, services):
         monkeypatch.setattr(module, "override_of", lambda _project: SimpleNamespace(project=project, service="db"))
     monkeypatch.setattr(service_images.without_override, "declarations", lambda _lines: made)
-    monkeypatch.setattr(starting.override_file, "is_written", bool)
+    monkeypatch.setattr(services.override_file, "is_written", bool)
     monkeypatch.setattr(starting.synced_mounts, "active", bool)
     monkeypatch.setattr(stale_services, "audit", Mock())
     yield made
@@ -94,7 +94,7 @@ def test_the_sources_image_does_not_get_the_tag_of_another_version(promoted):
 def test_the_source_reports_what_runs_and_for_a_job_what_would_start(promoted):
     def observed(earlier):
         found = reporting.observe(
-            Containers("", None), starting.override_of(None), Mock(images={"job": promoted.name}), earlier
+            Containers("", None), services.override_of(None), Mock(images={"job": promoted.name}), earlier
         )
         newest = Containers("", None).image_id(promoted.name)
         return found, {each.name: each.image.id == newest for each in found}

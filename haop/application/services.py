@@ -1,0 +1,126 @@
+"""Starts the services of the application, and observes that they run.
+
+Compose is not given the adopted service: it would wait for that one's next health check, and might replace it.
+"""
+
+import shlex
+import time
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+
+from haop.application import compose_project, override_file
+from haop.application.override import Override
+from haop.application.override_record import override_of
+from haop.application.start_command import command as compose_command
+from haop.docker import other_project
+from haop.docker.other_project import Container
+from haop.errors import DeadlineExceeded, HaopError
+from haop.model.hint import Hint
+from haop.project import Project
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_STEADY_SECONDS, _RECOVERED_SECONDS = 5.0, 25.0  # for which a container must run; the latter once it has crashed
+_SETTLE_SECONDS, _HEALTH_SECONDS = 35.0, 600.0
+
+
+class Services:
+    """The services that `ran` before; if none are known, those of a plain `docker compose up`."""
+
+    def __init__(self, project: Project, ran: Sequence[str]) -> None:
+        self._project, self._ran = project, ran
+        self._services: list[str] | None = None
+
+    def command(self) -> str:
+        """What the operator would type."""
+        lines, names = self._lines, []
+        with suppress(HaopError), other_project.opened(lines.project.name) as docker:  # the command shows why
+            known = self._known()
+            # It has had no primary. Until its next check, Compose would refuse to start what depends on it.
+            if any(each.service == lines.service and each.health == "unhealthy" for each in docker.containers()):
+                names = ["--no-deps", *self._wanted()]
+            elif known and not {*known} <= {*compose_project.configuration(lines.project)["services"]}:
+                names = known  # some have a profile
+        return " ".join(["cd", shlex.quote(lines.project.folder), "&&", compose_command(lines), *names])
+
+    def missing(self) -> list[str]:
+        """The services that ran there, and that the Compose files here lack."""
+        return [name for name in self._ran if name not in self._wanted()]
+
+    def build(self, service: str) -> None:
+        """Build the image of a service."""
+        compose_project.build(self._lines.project, service)
+
+    def create(self, *, keeps_images: bool) -> None:
+        """Create the containers. With `keeps_images`, no `pull_policy` replaces an image that is here."""
+        if services := self._wanted():
+            compose_project.create(self._lines.project, *services, keeps_images=keeps_images)
+
+    def start(self, *, keeps_images: bool) -> None:
+        """Start the containers. With `keeps_images`, no `pull_policy` replaces an image that is here."""
+        if services := self._wanted():
+            with other_project.opened(self._lines.project.name) as docker:
+                for each in docker.containers():
+                    if each.service in services and each.state == "restarting":  # Docker may wait for a minute
+                        docker.stop(each)
+            compose_project.start(self._lines.project, *services, keeps_images=keeps_images)
+
+    def require_running(self, progress: Progress) -> None:
+        """Wait for the health checks. Raises `HaopError` if a service has failed."""
+        with progress.step("verify: the application runs"), other_project.opened(self._lines.project.name) as docker:
+
+            def observe() -> list[Container]:
+                return [each for each in docker.containers() if each.service in self._wanted() and not each.is_one_off]
+
+            def is_steady() -> bool:
+                return not any(_is_unsteady(each) for each in observe())
+
+            def is_checked() -> bool:
+                return not is_steady() or not any(each.runs and each.health == "starting" for each in observe())
+
+            with suppress(DeadlineExceeded):  # the problems say why
+                wait_until(is_steady, deadline=_SETTLE_SECONDS, pause=0.5, waiting_for="the application")
+                wait_until(is_checked, deadline=_HEALTH_SECONDS, pause=0.5, waiting_for="its health checks")
+            if found := [*problems(observe(), self._ran)]:
+                raise HaopError("; ".join(found), hint="see why, in its folder: docker compose logs")
+
+    @property
+    def _lines(self) -> Override:
+        lines = override_of(self._project)
+        assert lines
+        return lines
+
+    def _known(self) -> list[str]:
+        if not self._ran:
+            return []
+        return [name for name in compose_project.service_names(self._lines.project) if name in self._ran]
+
+    def _wanted(self) -> list[str]:
+        """With those on which they depend."""
+        lines = self._lines
+        if not override_file.is_written(lines):
+            hint = Hint(f"write them again: haop adopt {lines.service}", "adopt")
+            raise HaopError(f"{lines.file} lacks haop's lines", hint=hint)
+        if self._services is None:
+            found = compose_project.configuration(lines.project, *self._known())["services"]
+            self._services = [name for name in found if name != lines.service]
+        return self._services
+
+
+def problems(containers: Sequence[Container], ran: Collection[str]) -> Iterator[str]:
+    """A service that has ended well is a job, such as a migration, unless it ran on the other machine."""
+    for each in containers:
+        if each.state == "exited":
+            if each.exit_code or each.service in ran:
+                yield f"{each.service} has ended with exit code {each.exit_code}"
+        elif _is_unsteady(each):
+            yield f"{each.service} keeps restarting"
+        elif each.state != "running":
+            yield f"{each.service} does not run ({each.state})"
+        elif each.health in {"starting", "unhealthy"}:
+            yield f"{each.service} does not pass its health check"
+
+
+def _is_unsteady(container: Container) -> bool:
+    needed = _RECOVERED_SECONDS if container.restarts else _STEADY_SECONDS
+    return container.state == "restarting" or (container.runs and time.time() - container.started_at < needed)
