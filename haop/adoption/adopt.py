@@ -13,17 +13,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.adoption import (
-    accounts,
-    dump,
-    findings,
-    override_setup,
-    placeholder_volume,
-    plan,
-    problems,
-    proof,
-    undo,
-)
+from haop.adoption import accounts, dump, findings, override_setup, placeholder_volume, plan, problems, proof, undo
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.facts import Adoption
 from haop.adoption.outage import AdoptionOutage

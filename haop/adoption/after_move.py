@@ -1,7 +1,6 @@
-"""An adopted service in `haop move`: its lines name the cluster that takes the writes, on one machine or over hosts.
+"""Keeps an adopted service on the right cluster after `haop move`, through `haop up`, a rename and `haop join`.
 
-Over hosts the service has the same script, and finds the primary through etcd. The project there records the lines in
-`.haop/service.json`; the record of the adoption stays with the old cluster.
+Over hosts the service has the same script, and finds the primary through etcd.
 """
 
 from contextlib import suppress

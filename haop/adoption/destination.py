@@ -55,7 +55,7 @@ def find(cluster: Cluster, state: AdoptionRecord, adopted: str, progress: Progre
     if "db1" not in spec.application.volumes:
         hint = Hint("give db1 its volume in haop.toml again, then: haop up", "up")
         raise Refused("db1 no longer has a volume that outlasts the cluster", hint=hint)
-    place = place_of(containers, image, service, spec.postgres)
+    place = data_volume_of(containers, image, service, spec.postgres)
     if version != present:
         problem = f"has PostgreSQL {version or 'of an unknown version'}, but the cluster's data are of {present}"
     elif not place or place.volume != spec.application.volumes["db1"]:
@@ -85,7 +85,7 @@ def _has_musl(containers: Containers, image: str) -> bool:
     return code == 0
 
 
-def place_of(containers: Containers, image: str, service: Mapping[str, Any], major: int) -> AdoptedVolume | None:
+def data_volume_of(containers: Containers, image: str, service: Mapping[str, Any], major: int) -> AdoptedVolume | None:
     data = service.get("environment", {}).get("PGDATA") or _variables(containers, image).get("PGDATA", "")
     mounts = [Mount(mount.get("source", ""), str(PurePosixPath(mount["target"]))) for mount in service["volumes"]]
     of_image = Mount("", layout(major).mount)  # Docker puts an empty volume there, unless the service has one

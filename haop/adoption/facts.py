@@ -1,4 +1,4 @@
-"""The facts and the plan of an adoption, and `.haop/adopt.json`, from which an interrupted one resumes."""
+"""The facts about the container and the server that are to be adopted, and the plan of the adoption."""
 
 import re
 from collections.abc import Mapping
@@ -171,7 +171,7 @@ class Remark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
-    """Where haop's lines go, and a command that starts the stack with them."""
+    """The override in its chosen file, and a command that starts the application with it."""
 
     lines: Override
     command: str  # in the folder of the Compose project

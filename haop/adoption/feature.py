@@ -101,7 +101,7 @@ class AdoptionFeature(Feature):
         from haop.adoption import findings
 
         if is_moved:
-            yield from findings.of_moved_lines(cluster.project)
+            yield from findings.of_override_over_hosts(cluster.project)
             return
         yield from findings.of_endpoint_keys(cluster)
         if application.shares_machine:

@@ -59,7 +59,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     yield from _other_image(cluster, state, state.override)
 
 
-def of_moved_lines(project: Project) -> Iterator[Finding]:
+def of_override_over_hosts(project: Project) -> Iterator[Finding]:
     """An older checkout has no lines, or those for the cluster that has moved here."""
     if not (lines := override_record.override_of(project)):
         return

@@ -27,7 +27,7 @@ def prepare(cluster: Cluster, progress: Progress) -> None:
     root = cluster.project.root
     state = AdoptionRecord.read(root)
     try:
-        lines = state.override if state else _lines_in_folder(cluster.project)
+        lines = state.override if state else _override_in_folder(cluster.project)
         _provide_image(cluster, lines, progress)
         if lines and not state:
             _write_record(cluster, lines)
@@ -36,7 +36,7 @@ def prepare(cluster: Cluster, progress: Progress) -> None:
         raise Refused(f"Compose has failed in {root.parent}: {error.message}", hint=hint) from error
 
 
-def _lines_in_folder(project: Project) -> Override | None:
+def _override_in_folder(project: Project) -> Override | None:
     root, service = project.root, project.spec.application.service
     if not (service and (file := override_file.find(root.parent))):
         return None
@@ -67,7 +67,9 @@ def _write_record(cluster: Cluster, lines: Override) -> None:
     project, spec = cluster.project, cluster.project.spec
     node, volume = next(iter(spec.application.volumes.items()))
     service = without_override.service(lines, project.state)
-    if not (place := destination.place_of(cluster.runtime.containers(node), node_image(spec), service, spec.postgres)):
+    if not (
+        place := destination.data_volume_of(cluster.runtime.containers(node), node_image(spec), service, spec.postgres)
+    ):
         raise Refused(f"in your Compose files, {lines.service} has no volume for its PGDATA", hint=f"mount {volume}")
     is_made = cluster.secrets.admin_user == SUPERUSER != spec.owner  # else the application has had that role
     AdoptionRecord(

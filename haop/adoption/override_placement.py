@@ -1,4 +1,4 @@
-"""How an application's stack is started, and therefore which of its Compose files gets haop's lines. Changes nothing.
+"""Chooses the Compose file that gets the override, from the ways in which the application is started. Changes nothing.
 
 A container's labels name its files, but not whether `-f` has named them. With `-f`, Compose reads no override file.
 """

@@ -29,7 +29,7 @@ def render(
     *,
     image: str | None,
 ) -> Override:
-    """Render the lines; they have no file yet.
+    """Return the first override of an adopted service; it has no file yet.
 
     Args:
         old: the container of a Compose service.

@@ -130,7 +130,7 @@ def plan(
     )
     adoption = rules.decide(old, server, choices, database, known)
     if in_place:
-        adoption = _with_lines(adoption, server, config, folder, options)
+        adoption = _with_override(adoption, server, config, folder, options)
     _check_project(folder, adoption)
     return folder, _rehearsed(adoption, server, known, progress) if old.needs_dump else adoption
 
@@ -163,7 +163,7 @@ def _with_files(old: OldContainer, files: Sequence[str], *, in_place: bool) -> O
     return replace(old, project=start_command.with_files(old.project, files))
 
 
-def _with_lines(
+def _with_override(
     adoption: Adoption, server: OldServer, config: Mapping[str, Any], folder: Path, options: AdoptOptions
 ) -> Adoption:
     old = adoption.container
@@ -319,7 +319,7 @@ def _existing_in_place_record(service: str, base: Path) -> tuple[Path, AdoptionR
     """Find a started in-place adoption by its record, because the old container may be gone."""
     for config in sorted(base.glob(f"*/{CONFIG}")):
         if (found := AdoptionRecord.read(config.parent)) and found.override and found.override.service == service:
-            renamed.require_in_place(found.override, config.parent.resolve())
+            renamed.require_same_folder(found.override, config.parent.resolve())
             return config.parent.resolve(), found
     return None
 

@@ -15,7 +15,7 @@ from haop.project import CONFIG, STATE, Edit, guard_hold
 from haop.system.progress import Progress
 
 
-def require_in_place(lines: Override, root: Path) -> None:
+def require_same_folder(lines: Override, root: Path) -> None:
     """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
     if Path(lines.project.folder).resolve() != root.parent:
         hint = (
@@ -36,7 +36,7 @@ def apply_rename(
     root, lines = cluster.project.root, state.override
     assert lines
     if not relocation.has_moved(lines, root):
-        _follow_own_folder(root, state)
+        _apply_project_folder_rename(root, state)
         return cluster
     old, new = lines.project.folder, str(root.parent)
     with progress.step(f"follow the folder from {old} to {new}"):
@@ -48,17 +48,17 @@ def apply_rename(
             Edit(CONFIG, partial(relocation.relocated_config, old=lines.project, new=project, networks=networks))
         )
         cluster = saved(cluster)  # before the record, which alone knows the former path
-        here = relocation.write_names(replace(here, copy=_copy(lines, root)), successor or root)
+        here = relocation.write_names(replace(here, copy=_backup_path(lines, root)), successor or root)
         taken = replace(state.taken, volume=relocation.moved_path(state.taken.volume, old, new))
         is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume
         replace(state, override=relocation.with_project_folder(here, root), taken=taken, is_marked=is_marked).save(root)
     return cluster
 
 
-def _follow_own_folder(root: Path, state: AdoptionRecord) -> None:
+def _apply_project_folder_rename(root: Path, state: AdoptionRecord) -> None:
     lines = state.override
     if lines and (named := override_file.named_folder(lines)) and not (named / CONFIG).exists():
-        replace(state, override=relocation.write_names(replace(lines, copy=_copy(lines, root)), root)).save(root)
+        replace(state, override=relocation.write_names(replace(lines, copy=_backup_path(lines, root)), root)).save(root)
 
 
 def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
@@ -77,5 +77,5 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
                 containers.remove(name)
 
 
-def _copy(lines: Override, root: Path) -> str | None:
+def _backup_path(lines: Override, root: Path) -> str | None:
     return lines.copy and str(root / STATE / Path(lines.copy).name)

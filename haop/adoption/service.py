@@ -1,4 +1,4 @@
-"""Keeps the lines of an adopted service up to date, and replaces its container where the old one does not do."""
+"""Replaces the container of an adopted service in `haop up`, where the present one does not do."""
 
 from collections.abc import Mapping
 from contextlib import suppress

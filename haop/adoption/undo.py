@@ -56,7 +56,7 @@ def plan(cluster: Cluster, progress: Progress) -> AdoptionRecord:
             hint=hint,
         )
     if state.override:
-        renamed.require_in_place(state.override, root)
+        renamed.require_same_folder(state.override, root)
     state = _with_destination(cluster, state, progress)
     if state.returns_old_data:
         with connect_client() as docker:

@@ -42,7 +42,7 @@ class AdoptedVolume:
 
     @classmethod
     def of(cls, mounts: Sequence[Mount], data: str, major: int) -> Self | None:
-        """The volume with the data directory; None if it is only in the container itself."""
+        """Return the volume with the data directory; None if the data are only in the container itself."""
         inside = [m for m in mounts if PurePosixPath(data).is_relative_to(m.at)]
         if not inside:
             return None
@@ -105,7 +105,7 @@ class AdoptionRecord:
 
     @classmethod
     def parse(cls, text: str | None) -> Self | None:
-        """The record of a project on another machine."""
+        """Return the record that another machine has sent as JSON; None without a text."""
         return converted(json.loads(text), cls) if text else None
 
     def save(self, folder: Path, **steps: bool) -> Self:
@@ -135,7 +135,7 @@ class AdoptionRecord:
         return found[1] if found else None
 
     def require_named(self, name: str) -> None:
-        """Raise `Refused` unless that is the adopted container, its volume or its service."""
+        """Raise `Refused` unless `name` names the adopted container, its volume or its service."""
         if name not in {self.container, self.taken.volume, self.override and self.override.service}:
             adopted = self.override.service if self.override else self.container
             raise Refused(
@@ -143,7 +143,7 @@ class AdoptionRecord:
             )
 
     def command(self, folder: Path) -> str:
-        """The command that resumes the adoption."""
+        """Return the command that resumes the adoption."""
         return Hint(
             f"haop adopt {self.override.service if self.override else f'{self.container} {quote(str(folder))}'}",
             "adopt",

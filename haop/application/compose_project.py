@@ -32,7 +32,7 @@ class ComposeProject:
 def configuration(
     project: ComposeProject, *services: str, variables: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    """The merged configuration of all Compose files, or that of some services.
+    """Return the merged configuration of all Compose files, for all services or the named ones.
 
     Raises:
         CommandFailed: Compose cannot read the files, or they have no such service.
@@ -44,20 +44,20 @@ def configuration(
 
 
 def service(project: ComposeProject, name: str) -> dict[str, Any]:
-    """The configuration of a service; its mounts have Docker's names of the volumes."""
+    """Return the configuration of a service; its mounts have Docker's names of the volumes."""
     merged = configuration(project, name)
     return {**merged["services"][name], "volumes": mounts(merged, name)}
 
 
 def mounts(merged: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
-    """Those of a service in a `configuration`, with Docker's names of the volumes."""
+    """Return the mounts of a service in a merged configuration, with Docker's names of the volumes."""
     names = {key: volume["name"] for key, volume in merged.get("volumes", {}).items()}
     own = merged["services"][name].get("volumes", ())
     return [{**mount, "source": names[mount["source"]]} if mount.get("source") in names else mount for mount in own]
 
 
 def default_name(project: ComposeProject) -> str:
-    """The name that Compose gives the project without `--project-name`."""
+    """Return the name that Compose gives the project without `--project-name`."""
     return str(configuration(replace(project, name=""))["name"])
 
 
@@ -67,7 +67,7 @@ def build(project: ComposeProject, name: str) -> None:
 
 
 def service_names(project: ComposeProject) -> list[str]:
-    """Those of all profiles."""
+    """Return the names of the services of all profiles."""
     return sorted(run_compose(project, "--profile", "*", "config", "--services").split())
 
 
@@ -87,7 +87,7 @@ def existing_files(project: ComposeProject) -> list[str]:
 
 @contextmanager
 def private_file(path: Path, text: str) -> Iterator[None]:
-    """A file that may have the application's secrets."""
+    """Provide a file that only this user can read during the block, for a text with the application's secrets."""
     state_file.replace(path, text, mode=0o600, durable=False)
     try:
         yield
@@ -96,6 +96,7 @@ def private_file(path: Path, text: str) -> Iterator[None]:
 
 
 def run_compose(project: ComposeProject, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
+    """Run `docker compose` for the project, and return its output. Raises `CommandFailed`."""
     options = [*(["--project-name", project.name] if project.name else []), "--project-directory", project.folder]
     options += [reference for file in project.env_files for reference in ("--env-file", file)]
     options += [reference for file in existing_files(project) or project.files for reference in ("--file", file)]
@@ -110,30 +111,31 @@ def run_compose(project: ComposeProject, *arguments: str, variables: Mapping[str
 
 
 def has_default_name(project: ComposeProject) -> bool:
-    """Whether Compose has named the project after its folder."""
+    """Return whether Compose has named the project after its folder."""
     return project.name == name_for_folder(project.folder)
 
 
 def name_for_folder(folder: str) -> str:
-    """The name that Compose gives a project in that folder; empty if it cannot make one."""
+    """Return the name that Compose gives a project in the folder; empty if it cannot make one."""
     return re.sub(r"[^a-z0-9_-]", "", Path(folder).name.lower()).lstrip("_-")
 
 
 def image_of(config: Mapping[str, Any]) -> str | None:
-    """The image in a service's configuration; None if it is built."""
+    """Return the image in a service's configuration; None if it is built."""
     return None if "build" in config else config.get("image")
 
 
 def default_file(folder: Path) -> Path | None:
-    """The file that a plain `docker compose` reads in that folder."""
+    """Return the file that a plain `docker compose` reads in the folder."""
     return next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
 
 
 def override_files(folder: Path) -> list[Path]:
-    """The files that a plain `docker compose` may read after that one."""
+    """Return the folder's override files, which a plain `docker compose` may read after the default file."""
     paths = ((folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES)
     return [*filter(os.path.lexists, paths)]
 
 
 def mounts_of_volume(config: Mapping[str, Any], volume: str) -> list[Mapping[str, Any]]:
+    """Return the mounts in a service's configuration that have this volume as their source."""
     return [mount for mount in config.get("volumes", ()) if mount.get("source") == volume]

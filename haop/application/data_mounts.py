@@ -24,7 +24,7 @@ _MOST_LINKS = 40
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataMount:
-    """A place, as the source has it."""
+    """A folder or volume with files of the application, as the examined machine has it."""
 
     mount: DeclaredMount
     location: str
@@ -34,6 +34,7 @@ class DataMount:
 
 
 def containers_of(docker: Containers, site: Site) -> list[dict[str, Any]]:
+    """Return the containers of the Compose project as Docker lists them, without those of `docker compose run`."""
     labels = [f"com.docker.compose.project={site.project}", "com.docker.compose.oneoff=False"]
     with translate_errors(f"list the containers of {site.project}"):
         return [*docker.client.containers(all=True, filters={"label": labels})]
@@ -42,8 +43,8 @@ def containers_of(docker: Containers, site: Site) -> list[dict[str, Any]]:
 def find(
     stack: DeclaredProject, site: Site, limit: MountLimits, containers: Sequence[Mapping[str, Any]]
 ) -> tuple[tuple[DataMount, ...], dict[str, str]]:
-    """The places, and the other mounts by name with the reason."""
-    places: dict[str, DataMount] = {}
+    """Return the mounts that can be copied, with the Compose folder; and the others by name, each with the reason."""
+    by_location: dict[str, DataMount] = {}
     omitted: dict[str, str] = {}
     rest = []
     sockets = {each.source for each in stack.mounts if each.target in _SOCKETS}
@@ -60,16 +61,16 @@ def find(
             rest.append((mount.name, location, Omission.ONLY_DATABASE))
         else:
             new = DataMount(mount=mount, location=location, leads_to=_behind_links(source, limit.folder))
-            known = places.get(location, new)
-            places[location] = replace(
+            known = by_location.get(location, new)
+            by_location[location] = replace(
                 known, services=(*known.services, mount.service), is_private=is_private(location)
             )
             if known.leads_to != new.leads_to:
                 omitted[mount.name] = f"the same as {known.mount.name}, which is copied"
     for name, location, why in (*rest, *_undeclared(stack, site, limit, containers)):
-        if not any(is_in(location, each) for each in places):
+        if not any(is_in(location, each) for each in by_location):
             omitted.setdefault(name, why)
-    return tuple(places.values()), omitted
+    return tuple(by_location.values()), omitted
 
 
 def is_anonymous(volume: str) -> bool:
@@ -77,7 +78,7 @@ def is_anonymous(volume: str) -> bool:
 
 
 def is_private(location: str) -> bool:
-    """Whether a folder above this path of the machine is closed to other users."""
+    """Return whether a folder above this path of the machine is closed to other users."""
     parents = filter(os.path.exists, Path(location).parents) if location.startswith("/") else ()
     return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
 
@@ -102,7 +103,10 @@ def _is_file(location: str) -> bool:
 def _undeclared(
     stack: DeclaredProject, site: Site, limit: MountLimits, containers: Sequence[Mapping[str, Any]]
 ) -> Iterator[tuple[str, str, str]]:
-    """An image may declare a volume, and a start may have had other files or variables."""
+    """Yield the name, location and reason of each mount that a container has, and the Compose files lack.
+
+    An image may declare a volume, and a start may have had other files or variables.
+    """
     known = {site.real(each.volume or each.source) for each in stack.mounts}
     for container in containers:
         for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
@@ -114,6 +118,7 @@ def _undeclared(
 
 
 def _behind_links(source: str, folder: str) -> str:
+    """Return where a mount's source leads through the symbolic links in the Compose folder."""
     for _ in range(_MOST_LINKS):
         if not source.startswith("./"):
             break

@@ -16,7 +16,7 @@ _CACHE = "service-image.json"
 
 
 def for_override(spec: ClusterSpec, declared: str | None) -> str | None:
-    """The image that haop's lines must name; None if the service declares, or builds, that of the nodes.
+    """Return the image that the override must name; None if the service declares, or builds, the nodes' image.
 
     Then `docker compose pull`, `build` and `down --rmi` do what they did before the adoption.
     """
@@ -28,20 +28,20 @@ def for_override(spec: ClusterSpec, declared: str | None) -> str | None:
     return None if is_same else image
 
 
-def declared(own_project: Project, lines: Override) -> str | None:
-    """The image of the service without haop's lines; None if it is built. A changing command remembers the answer.
+def declared(own_project: Project, override: Override) -> str | None:
+    """Return the service's image without the override; None if it is built. A changing command caches the answer.
 
     Raises:
         HaopError: Compose cannot read the files.
     """
-    project, cache = lines.project, own_project.state / _CACHE
-    paths = (*override_file.compose_files(lines), *(project.env_files or [f"{project.folder}/.env"]))
+    project, cache = override.project, own_project.state / _CACHE
+    paths = (*override_file.compose_files(override), *(project.env_files or [f"{project.folder}/.env"]))
     version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
     with suppress(OSError, ValueError, KeyError):
         if (known := json.loads(cache.read_bytes()))["files"] == version:
             return str(known["image"]) if known["image"] else None
     with tempfile.TemporaryDirectory() as private:
-        image = compose_project.image_of(without_override.service(lines, Path(private)))
+        image = compose_project.image_of(without_override.service(override, Path(private)))
     if locks.COMMAND.command(own_project):
         state_file.replace(cache, json.dumps({"files": version, "image": image}), durable=False)
     return image

@@ -19,54 +19,50 @@ from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import CommandFailed
 from haop.model.service import State
 from haop.operations import render
-from haop.project import (
-    STATE,
-    claims,
-    identity,
-)
+from haop.project import STATE, claims, identity
 from haop.project.records import ADOPTION
 from haop.system import state_file
 from haop.system.progress import Progress
 
 
 def lead_to(cluster: Cluster, progress: Progress) -> None:
-    """Let the lines name this cluster, and replace the service's container. Its clients wait for a primary."""
-    if (lines := override_record.override_of(cluster.project)) and override_file.is_written(lines):
+    """Point the override at this cluster, and replace the service's container. Its clients wait for a primary."""
+    if (override := override_record.override_of(cluster.project)) and override_file.is_written(override):
         override_refresh.provide_volume(cluster, progress)
-        with progress.step(f"let {lines.service} lead to {cluster.project.spec.name}"):
-            override_file.write(override_refresh.leading_to(cluster.project, lines))
+        with progress.step(f"let {override.service} lead to {cluster.project.spec.name}"):
+            override_file.write(override_refresh.leading_to(cluster.project, override))
             with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
-                compose_project.start(lines.project, lines.service)
+                compose_project.start(override.project, override.service)
 
 
 def update_override(cluster: Cluster, progress: Progress) -> bool:
-    """Rewrite the lines in the Compose file if they are outdated; returns whether they were."""
+    """Rewrite the override in the Compose file if it is outdated, and return whether it was."""
     project = cluster.project
-    if not ((lines := override_record.override_of(project)) and (before := override_file.read(lines))):
+    if not ((override := override_record.override_of(project)) and (before := override_file.read(override))):
         return False
-    current = _updated(cluster, lines, progress)
-    if current != lines:
+    current = _updated(cluster, override, progress)
+    if current != override:
         override_record.save(project, current)
     # A deployment may run from a new checkout each time, which has the lines as they were committed.
-    here = relocation.with_paths_in(project.root.parent, lines, project.root.name)
-    if here.file != lines.file and override_file.named_folder(here) == project.root:
+    here = relocation.with_paths_in(project.root.parent, override, project.root.name)
+    if here.file != override.file and override_file.named_folder(here) == project.root:
         _updated(cluster, here, progress)
     return current.text != before
 
 
 def create(cluster: Cluster, progress: Progress) -> None:
-    """Create the container, so that a promotion only has to start it."""
-    if not ((lines := override_record.override_of(cluster.project)) and override_file.is_written(lines)):
+    """Create or renew the service's container on a follower, so that a promotion only has to start it."""
+    if not ((override := override_record.override_of(cluster.project)) and override_file.is_written(override)):
         return
     override_refresh.provide_volume(cluster, progress)
     found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
     if update_override(cluster, progress) or not found or adopted_service.SETTINGS not in found["Config"]["Labels"]:
-        with progress.step(f"create the service {lines.service}"):
+        with progress.step(f"create the service {override.service}"):
             if found and found["State"]["Running"]:
                 ENDPOINT.stop(cluster)
-                compose_project.start(lines.project, lines.service)
+                compose_project.start(override.project, override.service)
             else:
-                compose_project.create(lines.project, lines.service)
+                compose_project.create(override.project, override.service)
 
 
 def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None:
@@ -89,7 +85,7 @@ def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None
 
 
 def restore_files(cluster: Cluster, progress: Progress) -> None:
-    """Write this machine's files again, if they were overwritten from the other machine."""
+    """Write this machine's stack and override again, if the other machine's folder was copied over them."""
     project = cluster.project
     if not identity.is_peer(project.records, identity.id_in(project.root)):
         return
@@ -103,22 +99,22 @@ def restore_files(cluster: Cluster, progress: Progress) -> None:
 
 
 def network(override: Override) -> str:
-    """A network of the application on which it reaches the service."""
+    """Return Docker's name of a network on which the application reaches the service."""
     found = compose_project.configuration(override.project, override.service)
     own = (name for name in found["services"][override.service]["networks"] if name != override_text.NETWORK)
     return str(found["networks"][next(own)]["name"])
 
 
-def _updated(cluster: Cluster, lines: Override, progress: Progress) -> Override:
-    current = override_refresh.current(cluster.project, lines)
-    if current.text != override_file.read(lines):
+def _updated(cluster: Cluster, override: Override, progress: Progress) -> Override:
+    current = override_refresh.current(cluster.project, override)
+    if current.text != override_file.read(override):
         override_refresh.provide_volume(cluster, progress)
-        with progress.step(f"update haop's lines in {os.path.relpath(lines.file, cluster.project.root.parent)}"):
+        with progress.step(f"update haop's lines in {os.path.relpath(override.file, cluster.project.root.parent)}"):
             override_file.write(current, verify=override_file.verified_service)
     return current
 
 
-def _start_container(cluster: Cluster, lines: Override, progress: Progress) -> None:
-    with progress.step(f"start {lines.service}"):
-        compose_project.start(lines.project, lines.service)
+def _start_container(cluster: Cluster, override: Override, progress: Progress) -> None:
+    with progress.step(f"start {override.service}"):
+        compose_project.start(override.project, override.service)
         cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new container

@@ -14,6 +14,8 @@ _BEHAVIOUR = ("Cmd", "Entrypoint", "Env", "User", "WorkingDir")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceImage:
+    """The image that a service names, and what the source has under this name."""
+
     service: str
     name: str  # it may contain `declared.PROJECT`
     is_built: bool
@@ -21,7 +23,7 @@ class ServiceImage:
 
 
 def find(docker: Containers, *references: str) -> Image | None:
-    """The first of these images that this machine has."""
+    """Return the first of these images that this machine has."""
     for name in filter(docker.has_image, references):
         with engine.translate_errors("examine the image"):
             found = docker.client.inspect_image(name)  # type: ignore[no-untyped-call]
@@ -33,6 +35,6 @@ def find(docker: Containers, *references: str) -> Image | None:
 
 
 def is_same(docker: Containers, name: str, image: Image) -> bool:
-    """Whether this machine has the other machine's image under that name."""
+    """Return whether this machine has the other machine's image under the given name."""
     found = find(docker, name)
     return found is not None and found.fingerprint == image.fingerprint

@@ -6,7 +6,7 @@ COMPOSE_FOLDER = "."
 
 
 def is_excluded(name: str, exclude: Iterable[str]) -> bool:
-    """Whether `[follow] exclude` leaves out the whole place.
+    """Return whether an entry of `exclude` leaves out the whole mount of this name.
 
     >>> [is_excluded(name, ["./data", "."]) for name in (".", "./data/cache", "./database", "data")]
     [True, True, False, False]
@@ -15,7 +15,7 @@ def is_excluded(name: str, exclude: Iterable[str]) -> bool:
 
 
 def excluded_in(name: str, exclude: Iterable[str]) -> list[str]:
-    """The patterns of `[follow] exclude` for paths in that place, relative to it.
+    """Return the entries of `exclude` that name paths in the mount, relative to the mount.
 
     >>> excluded_in("./data", ["./data/*.log", "./logs", "data/tmp"])
     ['*.log']
@@ -24,7 +24,7 @@ def excluded_in(name: str, exclude: Iterable[str]) -> list[str]:
 
 
 def unused_entries(exclude: Iterable[str], names: Collection[str]) -> list[str]:
-    """The entries of `[follow] exclude` that name neither one of these places nor a path in one.
+    """Return the entries of `exclude` that name neither one of these mounts nor a path in one.
 
     >>> unused_entries(["./logs", "logs", "data/tmp", "/srv", "shop_data"], [".", "data", "/srv/media"])
     ['logs', 'shop_data']

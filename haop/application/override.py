@@ -8,7 +8,7 @@ from haop.application.compose_project import ComposeProject
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Override:
-    """The lines that make the endpoint a service of the application's Compose project, and their file."""
+    """The text of the override, its file, and the Compose project that reads it."""
 
     project: ComposeProject  # its files include `file`
     service: str

@@ -1,4 +1,4 @@
-"""The lines that make the endpoint a service of the application's Compose project.
+"""Reads, writes and removes the override in the application's Compose file.
 
 The override is a file of its own, or a further YAML document in one of the user's files, which Compose merges like
 another file. Only `write` and `remove` change a file, and they leave the user's text as it is.
@@ -20,7 +20,7 @@ from haop.system import state_file
 
 
 def read(override: Override) -> str:
-    """The lines that the file has, if any."""
+    """Return the override's text as its file has it; "" if the file has no override."""
     found = Path(override.file).is_file() and LINES.search(Path(override.file).read_bytes())
     return found[0].decode() if found else ""
 
@@ -65,12 +65,12 @@ def remove(override: Override) -> None:
 
 
 def is_written(override: Override) -> bool:
-    """Whether the file contains the override; a new version of the file may have dropped it."""
+    """Return whether the file contains an override; a new version of the file may have dropped it."""
     return bool(read(override))
 
 
 def located(override: Override, root: Path) -> Override:
-    """The lines as the folder has them, if it does: a checkout may have them in another file than the recorded one."""
+    """Return the override with the file and text that the folder has: a checkout may have it in another file."""
     folder, files = Path(override.project.folder), [*override.project.files]
     if not is_written(override) and (file := find(folder)):
         # A file that Compose does not read may be the user's backup of another one.
@@ -83,7 +83,7 @@ def located(override: Override, root: Path) -> Override:
 
 
 def compose_files(override: Override) -> list[str]:
-    """The files of its start, also if Compose chooses them."""
+    """Return the Compose files of a start with this override, also if Compose chooses them."""
     files = [*override.project.files]
     if not files and (default := compose_project.default_file(Path(override.project.folder))):
         files.append(str(default))
@@ -91,34 +91,38 @@ def compose_files(override: Override) -> list[str]:
 
 
 def backup_path(file: str, root: Path) -> str:
-    """Not next to the original: the file may contain passwords, and git would not ignore the copy's name."""
+    """Return the path for the backup of a Compose file, in the project folder `root`.
+
+    It is not next to the original: the file may contain passwords, and git would not ignore the backup's name.
+    """
     return str(root / STATE / f"{Path(file).name}.before-haop")
 
 
 def named_folder(override: Override) -> Path | None:
-    """The folder of haop's project that the lines in the file name; None without them."""
+    """Return the project folder that the override in the file names; None if the file has no override."""
     named = is_written(override) and folder_in(read(override))
     return Path(override.project.folder, named) if named else None
 
 
 def is_for_hosts(override: Override) -> bool:
-    """Whether the lines in the file are those for a cluster over several hosts."""
+    """Return whether the override in the file is for a cluster over several hosts."""
     return override_text.is_for_hosts(read(override))
 
 
 def find(folder: Path) -> Path | None:
-    """The Compose file of that folder that has haop's lines."""
+    """Return the folder's Compose file that has an override, if any."""
     return next(
         (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and LINES.search(file.read_bytes())), None
     )
 
 
 def user_text(file: Path) -> bytes:
-    """What the user has written in that file."""
+    """Return the content of a Compose file without the override."""
     return LINES.sub(b"", file.read_bytes()) if file.exists() else b""
 
 
 def verified_service(override: Override, hint: str = "take your own changes out of these lines") -> Mapping[str, Any]:
+    """Return the service's merged configuration. Raises `HaopError` if Compose rejects or ignores the override."""
     try:
         merged = compose_project.service(override.project, override.service)
     except HaopError as error:
@@ -129,7 +133,7 @@ def verified_service(override: Override, hint: str = "take your own changes out 
 
 
 def _append(override: Override) -> None:
-    """Add the lines to their file. Raises `HaopError` if that was to be new, and is not."""
+    """Append the override to its file, after a backup of the user's text."""
     file = Path(override.file).resolve()
     text = file.read_bytes() if file.exists() else b""
     if not override.copy and text.strip():

@@ -19,15 +19,15 @@ def hosts_record(project: Project) -> RecordFile[Override]:
 
 
 def override_of(project: Project) -> Override | None:
-    """The lines with which the application on this machine uses that cluster."""
+    """Return the override by which the application on this machine uses the cluster; None without an application."""
     if project.spec.hosts:
         return hosts_record(project).read() if project.spec.application.service else None
     return state.override if (state := AdoptionRecord.read(project.root)) else None
 
 
-def save(project: Project, lines: Override) -> None:
-    """Store them for `lines_of`."""
+def save(project: Project, override: Override) -> None:
+    """Store the cluster's override, which `override_of` then returns. No Compose file changes."""
     if project.spec.hosts:
-        hosts_record(project).write(lines)
+        hosts_record(project).write(override)
     elif state := AdoptionRecord.read(project.root):
-        replace(state, override=lines).save(project.root)
+        replace(state, override=override).save(project.root)

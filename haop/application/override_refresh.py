@@ -1,13 +1,8 @@
-"""Keeps haop's lines in a Compose file as their cluster needs them: their form, the image, and the settings."""
+"""Works out the override that a cluster needs: its form, the image, and the settings."""
 
 from dataclasses import replace
 
-from haop.application import (
-    database_image,
-    override_file,
-    override_text,
-    relocation,
-)
+from haop.application import database_image, override_file, override_text, relocation
 from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.endpoint import running
@@ -17,19 +12,19 @@ from haop.project import Project, load
 from haop.system.progress import Progress
 
 
-def current(project: Project, lines: Override) -> Override:
-    """The lines for this cluster: those of the file, with the user's edits, or else the recorded ones.
+def current(project: Project, override: Override) -> Override:
+    """Return the override as this cluster needs it, based on the file's text, or else on the recorded one.
 
     Raises:
         HaopError: Compose cannot read the application's files.
     """
-    text = override_file.read(lines) or lines.text
-    needed = database_image.for_override(project.spec, database_image.declared(project, lines))
-    return replace(lines, text=override_text.for_cluster(text, project.spec, needed))
+    text = override_file.read(override) or override.text
+    needed = database_image.for_override(project.spec, database_image.declared(project, override))
+    return replace(override, text=override_text.for_cluster(text, project.spec, needed))
 
 
 def provide_volume(cluster: Cluster, progress: Progress) -> None:
-    """Fill the volume that the lines name, if it was removed, or if only an earlier release has run the cluster."""
+    """Fill the volume that the override mounts, if it was removed, or if only an earlier release ran the cluster."""
     if running.has_service_files(cluster):
         return
     if cluster.project.spec.hosts:
@@ -39,6 +34,6 @@ def provide_volume(cluster: Cluster, progress: Progress) -> None:
     running.provide_service(cluster, only_here=True)
 
 
-def leading_to(project: Project, lines: Override) -> Override:
+def leading_to(project: Project, override: Override) -> Override:
     """Return the override with the text that leads to this project's cluster, and that names the project folder."""
-    return relocation.with_project_folder(current(project, lines), project.root)
+    return relocation.with_project_folder(current(project, override), project.root)

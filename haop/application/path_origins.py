@@ -42,7 +42,7 @@ class PathOrigins:
 
 
 def relative(path: str, folder: str) -> str:
-    """A path as a Compose file in that folder names it.
+    """Return a path as a Compose file in the folder names it.
 
     >>> [relative(each, "/srv/shop") for each in ("/srv/shop", "/srv/shop/.data", "/srv/media")]
     ['.', './.data', '../media']

@@ -14,39 +14,41 @@ from haop.errors import HaopError, Refused
 from haop.project import CONFIG, STATE, toml_text
 
 
-def has_moved(lines: Override, root: Path) -> bool:
-    """Whether the application's folder has another path; not if this is a copy of it."""
-    here = replace(lines, file=moved_path(lines.file, lines.project.folder, str(root.parent)))
+def has_moved(override: Override, root: Path) -> bool:
+    """Return whether the application's folder, which holds `root`, was renamed. A copied folder does not count."""
+    here = replace(override, file=moved_path(override.file, override.project.folder, str(root.parent)))
     return (
-        not Path(lines.project.folder, root.name, CONFIG).exists() and here != lines and override_file.is_written(here)
+        not Path(override.project.folder, root.name, CONFIG).exists()
+        and here != override
+        and override_file.is_written(here)
     )
 
 
-def after_rename(root: Path, lines: Override) -> Override:
-    """With the paths and the project's name of the folder that holds `root`. Changes nothing."""
-    old, new = lines.project.folder, str(root.parent)
+def after_rename(root: Path, override: Override) -> Override:
+    """Return the override with the paths and project name of the folder that holds `root`. Changes nothing."""
+    old, new = override.project.folder, str(root.parent)
     project = replace(
-        lines.project,
+        override.project,
         folder=new,
-        files=[moved_path(file, old, new) for file in lines.project.files],
-        env_files=[moved_path(file, old, new) for file in lines.project.env_files],
+        files=[moved_path(file, old, new) for file in override.project.files],
+        env_files=[moved_path(file, old, new) for file in override.project.env_files],
     )
-    if compose_project.has_default_name(lines.project):
+    if compose_project.has_default_name(override.project):
         try:
             project = replace(project, name=compose_project.default_name(project))
         except HaopError as error:
             hint = "set the variables that `docker compose config` needs in this shell"
             raise Refused(f"Compose cannot read the files in {new}: {error.message}", hint=hint) from error
     return replace(
-        lines,
+        override,
         project=project,
-        file=moved_path(lines.file, old, new),
-        copy=lines.copy and moved_path(lines.copy, old, new),
+        file=moved_path(override.file, old, new),
+        copy=override.copy and moved_path(override.copy, old, new),
     )
 
 
 def relocated_config(text: str, old: ComposeProject, new: ComposeProject, networks: Sequence[str]) -> str:
-    """A `haop.toml` with the paths and the networks that the application's project has in another folder."""
+    """Return a `haop.toml` with the paths and networks that the Compose project has in another folder."""
     document = _with_moved_paths(toml_text.parse(text), old.folder, new.folder)
     compose = document.get("compose", {})
     if written := compose.get("networks"):
@@ -56,11 +58,15 @@ def relocated_config(text: str, old: ComposeProject, new: ComposeProject, networ
 
 
 def moved_path(path: str, old: str, new: str) -> str:
+    """Return the path as it is once the folder `old` has become `new`. A path outside the folder stays."""
     return str(Path(new, os.path.relpath(path, old))) if Path(path).is_relative_to(old) else path
 
 
 def write_names(override: Override, root: Path) -> Override:
-    """Let the lines in the file name this folder of haop's project, and the Compose project's present name."""
+    """Write the project folder `root` and the Compose project's name into the override's file.
+
+    Returns the override with the same change in its recorded text.
+    """
 
     def renamed(text: str) -> str:
         return override_text.with_project(_text_with_folder(text, override, root), override.project.name)
@@ -71,12 +77,12 @@ def write_names(override: Override, root: Path) -> Override:
 
 
 def with_project_folder(override: Override, root: Path) -> Override:
-    """With lines that name this folder of haop's project. The file does not change."""
+    """Return the override with a text that names the project folder `root`. The file does not change."""
     return replace(override, text=_text_with_folder(override.text, override, root))
 
 
 def with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
-    """The lines in a copy of the application's folder."""
+    """Return the override with the paths that it has in `folder`, a copy of the application's folder."""
 
     def here(path: str) -> str:
         return moved_path(path, there.project.folder, str(folder))
@@ -94,7 +100,7 @@ def with_paths_in(folder: Path, there: Override, project_folder: str) -> Overrid
 
 
 def _with_moved_paths(value: Any, old: str, new: str) -> Any:
-    """A part of a document, with the new folder in each string that begins as a path in the old one."""
+    """Return a part of a document with the new folder in each string that begins as a path in the old one."""
     if isinstance(value, dict):
         return {key: _with_moved_paths(each, old, new) for key, each in value.items()}
     if isinstance(value, list):

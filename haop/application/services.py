@@ -32,42 +32,42 @@ class Services:
         self._services: list[str] | None = None
 
     def command(self) -> str:
-        """What the operator would type."""
-        lines, names = self._lines, []
-        with suppress(HaopError), other_project.opened(lines.project.name) as docker:  # the command shows why
+        """Return the shell command with which the operator would start the services."""
+        override, names = self._override, []
+        with suppress(HaopError), other_project.opened(override.project.name) as docker:  # the command shows why
             known = self._known()
             # It has had no primary. Until its next check, Compose would refuse to start what depends on it.
-            if any(each.service == lines.service and each.health == "unhealthy" for each in docker.containers()):
+            if any(each.service == override.service and each.health == "unhealthy" for each in docker.containers()):
                 names = ["--no-deps", *self._wanted()]
-            elif known and not {*known} <= {*compose_project.configuration(lines.project)["services"]}:
+            elif known and not {*known} <= {*compose_project.configuration(override.project)["services"]}:
                 names = known  # some have a profile
-        return " ".join(["cd", shlex.quote(lines.project.folder), "&&", compose_command(lines), *names])
+        return " ".join(["cd", shlex.quote(override.project.folder), "&&", compose_command(override), *names])
 
     def missing(self) -> list[str]:
-        """The services that ran there, and that the Compose files here lack."""
+        """Return the services that ran before, and that the Compose files here lack."""
         return [name for name in self._ran if name not in self._wanted()]
 
     def build(self, service: str) -> None:
         """Build the image of a service."""
-        compose_project.build(self._lines.project, service)
+        compose_project.build(self._override.project, service)
 
     def create(self, *, keeps_images: bool) -> None:
         """Create the containers. With `keeps_images`, no `pull_policy` replaces an image that is here."""
         if services := self._wanted():
-            compose_project.create(self._lines.project, *services, keeps_images=keeps_images)
+            compose_project.create(self._override.project, *services, keeps_images=keeps_images)
 
     def start(self, *, keeps_images: bool) -> None:
         """Start the containers. With `keeps_images`, no `pull_policy` replaces an image that is here."""
         if services := self._wanted():
-            with other_project.opened(self._lines.project.name) as docker:
+            with other_project.opened(self._override.project.name) as docker:
                 for each in docker.containers():
                     if each.service in services and each.state == "restarting":  # Docker may wait for a minute
                         docker.stop(each)
-            compose_project.start(self._lines.project, *services, keeps_images=keeps_images)
+            compose_project.start(self._override.project, *services, keeps_images=keeps_images)
 
     def require_running(self, progress: Progress) -> None:
         """Wait for the health checks. Raises `HaopError` if a service has failed."""
-        with progress.step("verify: the application runs"), other_project.opened(self._lines.project.name) as docker:
+        with progress.step("verify: the application runs"), other_project.opened(self._override.project.name) as docker:
 
             def observe() -> list[Container]:
                 return [each for each in docker.containers() if each.service in self._wanted() and not each.is_one_off]
@@ -85,30 +85,33 @@ class Services:
                 raise HaopError("; ".join(found), hint="see why, in its folder: docker compose logs")
 
     @property
-    def _lines(self) -> Override:
-        lines = override_of(self._project)
-        assert lines
-        return lines
+    def _override(self) -> Override:
+        override = override_of(self._project)
+        assert override
+        return override
 
     def _known(self) -> list[str]:
         if not self._ran:
             return []
-        return [name for name in compose_project.service_names(self._lines.project) if name in self._ran]
+        return [name for name in compose_project.service_names(self._override.project) if name in self._ran]
 
     def _wanted(self) -> list[str]:
-        """With those on which they depend."""
-        lines = self._lines
-        if not override_file.is_written(lines):
-            hint = Hint(f"write them again: haop adopt {lines.service}", "adopt")
-            raise HaopError(f"{lines.file} lacks haop's lines", hint=hint)
+        """Return the services to start, with those on which they depend."""
+        override = self._override
+        if not override_file.is_written(override):
+            hint = Hint(f"write them again: haop adopt {override.service}", "adopt")
+            raise HaopError(f"{override.file} lacks haop's lines", hint=hint)
         if self._services is None:
-            found = compose_project.configuration(lines.project, *self._known())["services"]
-            self._services = [name for name in found if name != lines.service]
+            found = compose_project.configuration(override.project, *self._known())["services"]
+            self._services = [name for name in found if name != override.service]
         return self._services
 
 
 def problems(containers: Sequence[Container], ran: Collection[str]) -> Iterator[str]:
-    """A service that has ended well is a job, such as a migration, unless it ran on the other machine."""
+    """Yield a sentence for each container that does not run well.
+
+    A service that has ended with exit code 0 is a job, such as a migration, unless it `ran` before.
+    """
     for each in containers:
         if each.state == "exited":
             if each.exit_code or each.service in ran:

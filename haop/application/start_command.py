@@ -15,19 +15,19 @@ from haop.project import ENV
 _SETS_COMPOSE_FILE = re.compile(rb"(?m)^(\xef\xbb\xbf)?\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 
 
-def command(lines: Override) -> str:
-    """The command that starts the stack with these lines. It does not ask Compose, so its `-p` may be needless."""
-    return command_for(lines, has_default_name=compose_project.has_default_name(lines.project))
+def command(override: Override) -> str:
+    """Return the command that starts the application with the override; its `-p` may be needless."""
+    return command_for(override, has_default_name=compose_project.has_default_name(override.project))
 
 
 def with_files(project: ComposeProject, files: Sequence[str]) -> ComposeProject:
-    """With the files of --file, spelled as Compose has spelled the folder: its path may have a symbolic link."""
+    """Return the project with these files, spelled as Compose has spelled the folder, which may be behind a link."""
     real = str(Path(project.folder).resolve())
     return replace(project, files=[relocation.moved_path(file, real, project.folder) for file in files])
 
 
 def files_including(file: Path, folder: Path) -> list[str]:
-    """The files of a start that reads this one, where no container shows them; none if Compose chooses them."""
+    """Return the files of a start that reads `file`, without asking a container; none if Compose chooses them."""
     default = compose_project.default_file(folder)
     if named := os.environ.get("COMPOSE_FILE"):
         return [os.path.normpath(folder / name) for name in named.split(os.pathsep)]
@@ -40,12 +40,14 @@ def files_including(file: Path, folder: Path) -> list[str]:
 
 
 def sets_compose_file(folder: Path) -> bool:
+    """Return whether this shell or the folder's `.env` sets `COMPOSE_FILE`."""
     env = folder / ENV
     return "COMPOSE_FILE" in os.environ or bool(env.is_file() and _SETS_COMPOSE_FILE.search(env.read_bytes()))
 
 
-def command_for(lines: Override, *, has_default_name: bool) -> str:
-    project, words = lines.project, ["docker", "compose"]
+def command_for(override: Override, *, has_default_name: bool) -> str:
+    """Return the command that starts the application with the override; without `-p` if `has_default_name`."""
+    project, words = override.project, ["docker", "compose"]
     folder, files = Path(project.folder), [*map(Path, project.files)]
     if not has_default_name:
         words += ["-p", project.name]
@@ -53,14 +55,14 @@ def command_for(lines: Override, *, has_default_name: bool) -> str:
         words += ["--project-directory", "."]
     if [*project.env_files] != [str(folder / ENV)]:
         words += path_options("--env-file", project.env_files, project)
-    is_in_override = files == [compose_project.default_file(folder), Path(lines.file)] and files[
-        1
-    ] in compose_project.override_files(folder)
-    is_new = not Path(lines.file).exists()
+    default = compose_project.default_file(folder)
+    is_in_override = files == [default, Path(override.file)] and files[1] in compose_project.override_files(folder)
+    is_new = not Path(override.file).exists()
     if sets_compose_file(folder) or not (is_in_override or is_new):
         words += path_options("-f", project.files, project)
     return shlex.join([*words, "up", "--detach"])
 
 
 def path_options(option: str, paths: Sequence[str], project: ComposeProject) -> list[str]:
+    """Return the option once for each path, with the path relative to the project's folder."""
     return [word for path in paths for word in (option, os.path.relpath(path, project.folder))]

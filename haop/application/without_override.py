@@ -15,13 +15,13 @@ from haop.application.override import Override
 
 
 def service(override: Override, private: Path) -> Mapping[str, Any]:
-    """The service as the user's own files declare it."""
+    """Return the configuration of the database's service as the user's own files declare it."""
     merged = configuration(override, private, override.service)
     return {**merged["services"][override.service], "volumes": compose_project.mounts(merged, override.service)}
 
 
 def configuration(override: Override, private: Path, *services: str) -> dict[str, Any]:
-    """The merged configuration of the user's own files; `private` is a folder for a file with its secrets."""
+    """Return the merged configuration of the user's own files; `private` is a folder for a file with their secrets."""
     with user_project(override, private) as own:
         return compose_project.configuration(own, *services)
 
@@ -34,7 +34,7 @@ def declarations(override: Override) -> DeclaredProject:
 
 @contextmanager
 def user_project(override: Override, private: Path) -> Iterator[ComposeProject]:
-    """The project of the user's own files, for the duration of the block."""
+    """Yield a Compose project whose files lack the override. One of them is a temporary file below `private`."""
     file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
     text = override_file.user_text(file)
     files = [str(own) if each == override.file else each for each in override_file.compose_files(override)]

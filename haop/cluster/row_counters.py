@@ -9,13 +9,13 @@ _UNKNOWN_ROWS = "the number of changed rows is unknown"
 
 
 def identity(cluster: Cluster) -> str:
-    """Identifies the primary's counters of rows: a promotion, a crash and pg_stat_reset() each begin new ones."""
+    """Return a text that identifies the primary's row counters; a promotion, a crash and pg_stat_reset() change it."""
     with sessions.on_primary(cluster) as link:
         return str(link.execute(query("row_counters")).fetchall()[0][0])
 
 
 def written_rows(cluster: Cluster, since: str) -> str:
-    """Return a clause that names the tables with the most changed rows since `counters` returned that text.
+    """Return a clause that names the tables with the most changed rows since `identity` returned `since`.
 
     The counters miss open sessions, TRUNCATE and dropped tables, so they never prove that nothing was written.
     """

@@ -17,7 +17,7 @@ _OPEN_DATABASES = "SELECT datname::text FROM pg_database WHERE datallowconn AND 
 
 
 def on_primary(cluster: Cluster, database: str = maintenance.DATABASE) -> AbstractContextManager[BoundedConnection]:
-    """Return a superuser's session on the primary.
+    """Open a superuser's session on the primary.
 
     Raises:
         NoPrimary: there is none.
@@ -27,12 +27,12 @@ def on_primary(cluster: Cluster, database: str = maintenance.DATABASE) -> Abstra
 
 
 def with_login(cluster: Cluster, login: Login) -> AbstractContextManager[BoundedConnection]:
-    """Return a session on the primary that can read any name. A statement with such a name needs `run`."""
+    """Open a session on the primary that can read any name; bytes that are not UTF-8 arrive as surrogates."""
     return _session_at(_primary_endpoint(cluster), login)
 
 
 def database_names(cluster: Cluster) -> list[str]:
-    """Return the databases that allow connections.
+    """Return the names of the databases that allow connections.
 
     Raises:
         Refused: the name of one is not UTF-8, so that haop cannot connect to it.
@@ -41,6 +41,7 @@ def database_names(cluster: Cluster) -> list[str]:
 
 
 def each_database(cluster: Cluster) -> Iterator[tuple[str, BoundedConnection]]:
+    """Yield the name of each database that allows connections, with a superuser's session in it on the primary."""
     endpoint, admin = _primary_endpoint(cluster), cluster.accounts.admin
     for name in _names_at(endpoint, admin):
         with _session_at(endpoint, replace(admin, database=name)) as link:

@@ -24,5 +24,5 @@ def merged(theirs: bytes, own: bytes, recorded: bytes) -> bytes:
     return theirs + lines
 
 
-def only_lines(text: bytes) -> bool:
+def has_only_override(text: bytes) -> bool:
     return bool(LINES.search(text)) and version(text) == version(b"")

@@ -98,7 +98,7 @@ class Comparison:
             if not entry.is_same:
                 local.require_inside(entry.path)
                 entries[entry.path] = entry
-            elif local.may_have_lines(entry.path, entry.size):
+            elif local.may_have_override(entry.path, entry.size):
                 self.manifest.put(entry.path, local.version(entry.path))
             else:
                 self.manifest.put(entry.path, entry.version)
@@ -132,7 +132,7 @@ class Comparison:
         equal = {entry.path for entry in self._by_checksum(of_same_size) if entry.has_same_content}
         entries = (each.entry for each in unknown)
         with self.client.staged(
-            [each.path for each in entries if self.local.may_have_lines(each.path, each.size)]
+            [each.path for each in entries if self.local.may_have_override(each.path, each.size)]
         ) as staged:
             for path, file in staged.items():
                 if compose_files.version(file.read_bytes()) == self.local.version(path):
@@ -156,7 +156,7 @@ def _change(
     is_known = recorded == version or (first and first.was_shared(entry.path, local, deleted))
     if not (stat.S_ISREG(present.st_mode) or stat.S_ISLNK(present.st_mode)):
         return dropped if is_known or not entry.is_deleted else None
-    if compose_files.only_lines(local.text(entry.path) or b""):
+    if compose_files.has_only_override(local.text(entry.path) or b""):
         return None if entry.is_deleted else dropped
     if is_known:
         fate = Fate.KEPT

@@ -62,7 +62,7 @@ class LocalFiles:
             raise HaopError(f"{path} is behind a symbolic link on the follower")
         file.replace(self.folder / path)
 
-    def may_have_lines(self, path: str, size: int) -> bool:
+    def may_have_override(self, path: str, size: int) -> bool:
         """Another place may have a Compose file as an upload, which must stay as it is."""
         is_compose_file = self.is_compose_folder and path.endswith(compose_files.SUFFIXES)
         return (is_compose_file or path == self.lines_file) and size <= compose_files.LARGEST_BYTES
@@ -70,7 +70,7 @@ class LocalFiles:
     def text(self, path: str) -> bytes | None:
         """That of a file which may have haop's lines."""
         found = self.status(path)
-        if found and stat.S_ISREG(found.st_mode) and self.may_have_lines(path, found.st_size):
+        if found and stat.S_ISREG(found.st_mode) and self.may_have_override(path, found.st_size):
             return (self.folder / path).read_bytes()
         return None
 
@@ -80,6 +80,6 @@ class LocalFiles:
             return None
         if stat.S_ISDIR(found.st_mode):
             return rsync.FOLDER
-        if self.may_have_lines(path, found.st_size) and (text := self.text(path)) is not None:
+        if self.may_have_override(path, found.st_size) and (text := self.text(path)) is not None:
             return compose_files.version(text)
         return f"{found.st_size} {rsync.modified(found)}"

@@ -135,7 +135,7 @@ class MountSync:
         return [each for each in refused if each.entry.path not in fetched]
 
     def _is_merged(self, change: Change) -> bool:
-        return change.entry.is_file and self._local.may_have_lines(change.entry.path, change.entry.size)
+        return change.entry.is_file and self._local.may_have_override(change.entry.path, change.entry.size)
 
     def _merge(self, path: str, file: Path) -> bool:
         """Give a staged file this machine's lines. False if those are all that differs."""

@@ -59,7 +59,7 @@ def make(
     exclude: tuple[str, ...],
     earlier: SyncedMounts | None,
     shares_engine: bool,
-    adds_places: bool,
+    adds_mounts: bool,
 ) -> SyncPlan:
     """Choose the places.
 
@@ -71,7 +71,7 @@ def make(
         exclude: that of both machines.
         earlier: this machine's record, if it has one.
         shares_engine: whether the source runs on this machine's Docker.
-        adds_places: whether places that `earlier` lacks are copied, too. The source alone must not decide that.
+        adds_mounts: whether places that `earlier` lacks are copied, too. The source alone must not decide that.
     """
     site, own = Site.of(lines.project), _own_sources(lines)
     taken = {each.location: "the same place on both machines" for each in survey.places if shares_engine}
@@ -87,7 +87,7 @@ def make(
             declined[name] = f"here, {location} is {why}"
         elif location in taken:
             declined[name] = taken[location]
-        elif earlier and not adds_places and not earlier.has(name, location):
+        elif earlier and not adds_mounts and not earlier.has(name, location):
             omitted[name] = _NEW
         else:
             taken[location] = f"here the same as {name}"

@@ -52,13 +52,13 @@ class Receiver:
                 return
             try:
                 with tunnel.daemon(self._records, peer) as served:
-                    self.copy(url, served, begun, is_last=request.startswith(LAST) and request != self._state.answered)
+                    self.sync(url, served, begun, is_last=request.startswith(LAST) and request != self._state.answered)
             except HaopError as error:
                 self._publish(obstacle=Obstacle.SOURCE, problem=error.message)
             self._publish(answered=request, work="", set_aside=self._store.set_aside())
             self._pause()
 
-    def copy(self, url: str, served: SourceDaemon, begun: float, *, is_last: bool) -> None:
+    def sync(self, url: str, served: SourceDaemon, begun: float, *, is_last: bool) -> None:
         """One round. A place that fails does not keep the others from being copied."""
         if self._state.obstacle is Obstacle.SOURCE:
             self._publish(obstacle=None, problem=None)

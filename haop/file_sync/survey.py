@@ -1,4 +1,4 @@
-"""The source finds the places of its application, and what cannot be copied. Changes nothing."""
+"""The source tells its follower of the application's mounts, users and images. Changes nothing."""
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,6 +25,8 @@ from haop.project import CONFIG, Project
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Survey:
+    """The application as one machine has it. It is sent to the follower, so the names of the fields stay."""
+
     problem: str | None = None  # why Compose cannot read the files; then nothing else is known
     project: str = ""
     places: tuple[DataMount, ...] = ()
@@ -39,13 +41,13 @@ class Survey:
 
 
 def completed_adoption(project: Project) -> AdoptionRecord | None:
-    """None unless the cluster belongs to a Compose project."""
+    """Return the record of the cluster's adoption, if that is complete and was of a Compose service."""
     adoption = AdoptionRecord.read(project.root)
     return adoption if adoption and adoption.override and adoption.done else None
 
 
-def examine(project: Project, *, only_places: bool = False) -> Survey | None:
-    """None if haop knows no application."""
+def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
+    """Return the survey of the cluster's application; None if haop knows no application."""
     if not ((adoption := completed_adoption(project)) and (lines := adoption.override)):
         return None
     if not Path(lines.project.folder).is_dir():
@@ -62,7 +64,7 @@ def examine(project: Project, *, only_places: bool = False) -> Survey | None:
     ]
     places, omitted = data_mounts.find(stack, site, limits(project.root, project.spec, adoption), containers)
     found = Survey(project=stack.project, places=places, omitted=omitted, exclude=_exclude(project))
-    if only_places:
+    if only_mounts:
         return found
     users, used = {}, []
     for name, service in stack.services.items():
@@ -93,7 +95,10 @@ def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimi
 
 
 def _users(docker: Containers, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]) -> Iterator[int]:
-    """Many images start as root, and take their user from a variable; a stopped service has no process to show it."""
+    """Yield the IDs of the users that a service names, or that its processes have.
+
+    Many images start as root, and take their user from a variable; a stopped service has no process to show it.
+    """
     named = [service.get("user", "").partition(":")[0]]
     named += [value for key, value in service.get("environment", {}).items() if key.endswith("UID")]
     for container in containers:
@@ -102,7 +107,10 @@ def _users(docker: Containers, service: Mapping[str, Any], containers: Sequence[
 
 
 def _exclude(project: Project) -> tuple[str, ...]:
-    """Without a follower `haop up` does not apply `[follow]`, so then the folder's key counts."""
+    """Return the entries of `[follow] exclude`.
+
+    Without a follower `haop up` does not apply `[follow]`, so then the folder's key counts.
+    """
     if link := link_of(project.spec):
         return link.exclude
     with suppress(OSError, ValueError, LookupError, TypeError):

@@ -34,7 +34,7 @@ def is_other_database(cluster: Cluster, system: str) -> bool:
     return content is not None and control.parse(content).system != system
 
 
-def keep(cluster: Cluster, own: Pairing, primary: Position) -> Divergence:
+def save_wal(cluster: Cluster, own: Pairing, primary: Position) -> Divergence:
     """Keep the WAL after the fork of that primary's timeline, and record the loss. The nodes must be fenced."""
     project, engine = cluster.project, cluster.engine
     roles = {node.name: role for node in project.spec.nodes if (role := engine.role_on_disk(node.name))}

@@ -24,7 +24,7 @@ from haop.system import state_file
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class FollowerSite:
     """What is different on this machine."""
 
     root: Path
@@ -37,7 +37,7 @@ def specification(text: str) -> ClusterSpec:
     return ClusterSpec.from_toml(toml_text.parse(text), sidecar_kinds())
 
 
-def configuration(offer: Offer, place: Place) -> str:
+def configuration(offer: Offer, place: FollowerSite) -> str:
     """The text of `haop.toml`."""
     text = toml_text.with_table(offer.files[CONFIG], TABLE, {"port": place.source.port, "peer": str(place.source)})
     spec = specification(text)
@@ -66,7 +66,7 @@ def with_image(text: str, name: str) -> str:
     return toml_text.with_key(text, "compose", "image", name)
 
 
-def write(offer: Offer, place: Place, text: str, own: Pairing) -> None:
+def write(offer: Offer, place: FollowerSite, text: str, own: Pairing) -> None:
     """Write the project. The record comes before `haop.toml`, so that the folder is never taken for a new cluster."""
     root = place.root
     identity.release(root)

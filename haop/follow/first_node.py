@@ -24,7 +24,7 @@ def promote(cluster: Cluster, *, is_lossless: bool) -> Cluster:
         _end_recovery(cluster, access, is_lossless=is_lossless)
         endpoint = cluster.runtime.endpoint(cluster.project.spec.nodes[0].name)
         with connected(endpoint, cluster.accounts.admin, answer_seconds=30) as primary:
-            settled = passwords.settle(cluster, primary)
+            settled = passwords.reconcile(cluster, primary)
             _warn_of_limits(primary)
     if settled is not cluster:
         settled = apply(settled, NO_PROGRESS).cluster

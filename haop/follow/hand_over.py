@@ -33,17 +33,17 @@ class HandOver:
         """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
         if not self._chosen.ends_outage:
             # So that the last round is short. If it would fail beside a running application, this one does.
-            self._copy_files(is_last=not self._chosen.stops_application)
+            self._sync_files(is_last=not self._chosen.stops_application)
             self._require_all_mounts()
             prepare(self._cluster)
         has_primary = self._catch_up()
         if self._chosen.stops_application:
             with self._application_stopped():
-                self._copy_files(is_last=True)
+                self._sync_files(is_last=True)
                 return self._stop_writes(has_primary=has_primary)
         is_lossless = self._stop_writes(has_primary=has_primary)
         # The application runs there, but can commit no further upload.
-        self._copy_files(is_last=True, has_yielded=True)
+        self._sync_files(is_last=True, has_yielded=True)
         return is_lossless
 
     def _require_all_mounts(self) -> None:
@@ -59,7 +59,7 @@ class HandOver:
                 self._said.add(line)
                 self._operator.warn(line)
 
-    def _copy_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:
+    def _sync_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:
         if not synced_mounts.active(self._cluster.project):
             return
         try:

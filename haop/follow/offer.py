@@ -130,7 +130,7 @@ def describe(cluster: Cluster) -> Offer:
 def measure(cluster: Cluster, *, names: Sequence[str], exclude: Sequence[str]) -> dict[str, Size]:
     """The sizes of these places of the offer. Changes nothing."""
     project, node = cluster.project, cluster.project.spec.nodes[0].name
-    record = recording.source_record(project, survey.examine(project, only_places=True), dict.fromkeys(names, False))
+    record = recording.source_record(project, survey.examine(project, only_mounts=True), dict.fromkeys(names, False))
     container = cluster.runtime.containers(node).inspect(node)
     return sizes.measure(record, exclude, container["Image"] if container else node_image(project.spec))
 

@@ -49,7 +49,7 @@ def _passfile_lines(variables: Mapping[str, str]) -> str:
     return "\n".join(passfile_line(LINK_ADDRESS, user, password) for user, password in accounts)
 
 
-def settle(cluster: Cluster, primary: BoundedConnection) -> Cluster:
+def reconcile(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     """Make `.env` and the promoted data agree, without setting a password back. The caller applies a changed result.
 
     If the data have an unknown password, a role of the application keeps it, and one of haop's own gets a new one.

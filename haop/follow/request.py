@@ -43,7 +43,7 @@ def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnA
         root = project.find(start)
     except Refused as error:
         raise Refused("no first machine was named", hint=hint) from error
-    own = _relation(project.load(root))
+    own = _pairing(project.load(root))
     if not own or own.stage.claims_writes:
         raise Refused("this cluster takes the writes" + (f"; {own.peer} is its follower" if own else ""), hint=hint)
     if own.url and (own.stage is Stage.FOLLOWER or (changes_files and own.stage is Stage.SUPERSEDED)):
@@ -89,7 +89,7 @@ def run(
 
 def stop(cluster: Cluster, operator: Operator) -> tuple[str | None, bool]:
     """Ask, then end the relation. Returns the other machine, if there is one, and whether it knows."""
-    if not (own := _relation(cluster.project)):
+    if not (own := _pairing(cluster.project)):
         return None, True
     if not own.is_ended:
         _warn_of_set_aside_files(cluster, operator)
@@ -165,11 +165,11 @@ def _warn_of_set_aside_files(cluster: Cluster, operator: Operator) -> None:
         operator.warn(containers.set_aside_warning(cluster.project))
 
 
-def _relation(found: project.Project) -> Pairing | None:
+def _pairing(found: project.Project) -> Pairing | None:
     return pairing.read(project.records_of(found.root))
 
 
 def _keep_divergence(cluster: Cluster, operator: Operator) -> None:
-    if found := supervision.settle_superseded(cluster, operator):
+    if found := supervision.complete_demotion(cluster, operator):
         kept = f"; their WAL is in {found.kept}" if found.kept else ""
         operator.tell([f"this machine has {found.summary} that the other one lacks{kept}"])

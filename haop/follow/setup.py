@@ -22,7 +22,7 @@ from haop.follow.application import copied_folder
 from haop.follow.application import setup as application
 from haop.follow.application.setup import SyncOptions
 from haop.follow.feature import require_guard_service
-from haop.follow.files import Place
+from haop.follow.files import FollowerSite
 from haop.follow.offer import Admission, Offer, stamp
 from haop.follow.remote import Remote
 from haop.guard import config as guard
@@ -68,7 +68,7 @@ class Plan:
 
     remote: Remote
     offer: Offer
-    place: Place
+    place: FollowerSite
     text: str  # of haop.toml
     is_new: bool  # else the folder has a follower, or a superseded cluster
     keys: Mapping[str, object]  # that it sets under [follow]
@@ -115,7 +115,7 @@ def plan(url: str, start: Path, port: int | None, wish: SyncOptions, progress: P
         if not (adoption and adoption.override):
             raise Refused(f"{root} has no record of the adoption", hint="write it again from the cluster: haop join")
         copied = application.examine(
-            remote, offer, root, spec, adoption, adds_places=bool(wish.files), progress=progress
+            remote, offer, root, spec, adoption, adds_mounts=bool(wish.files), progress=progress
         )
         file_plan.require_disk(copied, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
         made = replace(made, application=copied)
@@ -146,9 +146,9 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, st
         cluster = placement.for_up(cluster, progress)
         require_guard_service(cluster)
         if not chosen.application:
-            _end_copy(cluster)
+            _end_file_sync(cluster)
         if not divergence.has_data(cluster):
-            _copy_for_nodes(cluster, chosen, progress)
+            _sync_for_nodes(cluster, chosen, progress)
             _prepare_promotion(Cluster.of(cluster.project.whole), progress)
         _pair(cluster, chosen, progress)
         image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
@@ -181,7 +181,7 @@ def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wi
     elif original and original.override and original.done:
         copy = copied_folder.plan(original, root.parent, root.name)
     place, keys = (
-        Place(root=root, name=name, source=source, copy=copy),
+        FollowerSite(root=root, name=name, source=source, copy=copy),
         _keys(source, wish.exclude, has_files=bool(survey)),
     )
     text = toml_text.with_table(files.configuration(offer, place), TABLE, keys)
@@ -206,7 +206,7 @@ def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish
     made = Plan(
         remote=remote,
         offer=offer,
-        place=Place(root=root, name=project.spec.name, source=source, copy=None),
+        place=FollowerSite(root=root, name=project.spec.name, source=source, copy=None),
         text=toml_text.with_table(project.config, TABLE, keys),
         is_new=False,
         keys=keys,
@@ -341,7 +341,7 @@ def _lines_of_files(chosen: Plan) -> Iterator[str]:
         yield "for a copy of the application's files: haop follow --files"
 
 
-def _copy_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
+def _sync_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
     """If the nodes mount a part of the copy, that comes first: Docker would create a folder in place of a file."""
     sources = (source for source, _, _ in cluster.project.spec.compose.mounts)
     if not (chosen.application and any(map(chosen.application.brings, sources))):
@@ -352,10 +352,10 @@ def _copy_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
             compose.build(image["image"], guard.image_folder(), image["arguments"], report)
     _pair(cluster, chosen, progress)
     application.first_sync(cluster, chosen.application, progress)
-    _end_copy(cluster)  # until the records, which its container mounts, have moved to the home
+    _end_file_sync(cluster)  # until the records, which its container mounts, have moved to the home
 
 
-def _end_copy(cluster: Cluster) -> None:
+def _end_file_sync(cluster: Cluster) -> None:
     synced_mounts.record(cluster.project.records).write(None)
     containers.reconcile(cluster)
 

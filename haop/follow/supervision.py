@@ -90,7 +90,7 @@ def fence(cluster: Cluster) -> list[str]:
     return due
 
 
-def settle_superseded(cluster: Cluster, progress: Progress) -> Divergence | None:
+def complete_demotion(cluster: Cluster, progress: Progress) -> Divergence | None:
     """For a command: do what the guard has not done yet. Returns what only this cluster has; None if it is not fenced.
 
     Raises:
@@ -105,7 +105,7 @@ def settle_superseded(cluster: Cluster, progress: Progress) -> Divergence | None
     if not (primary := divergence.successor(project)):
         raise Refused(f"{own.peer} has no primary yet", hint="see its state there: haop status")
     with progress.step("keep the WAL that only this machine has"):
-        return divergence.keep(cluster, own, primary)
+        return divergence.save_wal(cluster, own, primary)
 
 
 def _settle(cluster: Cluster, own: Pairing) -> bool:
@@ -121,7 +121,7 @@ def _settle(cluster: Cluster, own: Pairing) -> bool:
         if not own.divergence and not project.spec.follows and (primary := divergence.successor(project)):
             with guard_hold.guard_may_act(project) as allowed:
                 if allowed and pairing.read(project.records) == own:
-                    divergence.keep(cluster, own, primary)
+                    divergence.save_wal(cluster, own, primary)
         return own.divergence is not None
     if own.stage in {Stage.YIELDED, Stage.FOLLOWER}:
         with guard_hold.guard_may_act(project) as allowed:

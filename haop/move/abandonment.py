@@ -16,7 +16,7 @@ from haop.system.tolerance import tolerated
 
 
 def unfenceable_reason(cluster: Cluster) -> str | None:
-    """Why the abandoned cluster cannot be fenced, or None if haop can keep it from accepting writes.
+    """Return why the abandoned cluster cannot be fenced, or None if haop can keep it from accepting writes.
 
     Raises:
         Refused: the cluster is accepting writes.
@@ -48,7 +48,7 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
         with tolerated(f"the cluster in {new.project.root} was not fenced") if assume_fenced else nullcontext():
             checks.movable_engine(new).seal()
         services.stop(new)
-        services.begin_offsite_line(new, old)
+        services.begin_offsite_lineage(new, old)
         moved.set_departure(new.project, Departure(str(old.project.root), departure.primary, departure.last))
     if moved.arrival(old.project):  # it has followed its successor since, and has some of its writes
         checks.movable_engine(old).take_over(Lsn.parse(departure.last), progress)

@@ -13,7 +13,7 @@ from haop.system.progress import Progress
 
 
 def require_override(project: Project) -> None:
-    """Before a move.
+    """Verify that the Compose file of an adopted service has the override, which a move must change.
 
     Raises:
         Refused: haop could not let the service lead to another cluster.
@@ -21,18 +21,18 @@ def require_override(project: Project) -> None:
     service = project.spec.application.service
     if not service:
         return
-    lines = override_record.override_of(project)
-    if not (lines and override_file.is_written(lines)):
+    override = override_record.override_of(project)
+    if not (override and override_file.is_written(override)):
         command = "haop join" if project.spec.hosts else Hint(f"haop adopt {service}", "adopt")
         hint = Hint(f"in the folder of the Compose file: {command}", includes=[command])
         raise Refused(f"haop does not find its lines for the service {service}", hint=hint)
 
 
 def require_same_folder(project: Project) -> None:
-    """Before a move: raises `Refused` if the application's folder was renamed since the last `haop up`."""
-    if (lines := override_record.override_of(project)) and relocation.has_moved(lines, project.root):
+    """Raise `Refused` if the application's folder was renamed since the last `haop up`."""
+    if (override := override_record.override_of(project)) and relocation.has_moved(override, project.root):
         hint = f"follow it: haop -C {project.root} up; then repeat the command"
-        raise Refused(f"the application's folder is no longer {lines.project.folder}", hint=hint)
+        raise Refused(f"the application's folder is no longer {override.project.folder}", hint=hint)
 
 
 def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
@@ -43,9 +43,9 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     """
     if new.project.spec.application.shares_machine:  # a move back; an earlier release may have left that cluster
         running.provide_service(new)
-    if not ((lines := override_record.override_of(old.project)) and new.project.spec.application.hosts_endpoint):
+    if not ((override := override_record.override_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
-    planned = override_refresh.leading_to(new.project, lines)
+    planned = override_refresh.leading_to(new.project, override)
     override_record.hosts_record(new.project).write(planned)
     run = partial(trial_container.start, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
-    rehearsal.run(new, Endpoint(lines.service, lines.port), run, progress)
+    rehearsal.run(new, Endpoint(override.service, override.port), run, progress)

@@ -69,6 +69,7 @@ def uncopied_slots(old: Cluster) -> Sequence[str]:
 
 
 def movable_engine(cluster: Cluster) -> Replaceable:
+    """Return the cluster's engine. Raises `Refused` if the engine cannot take part in a move."""
     if not isinstance(cluster.engine, Replaceable):
         raise Refused(f"{cluster.project.root}: its engine cannot be moved", hint="move the data with pg_dump")
     return cluster.engine

@@ -105,7 +105,7 @@ class _Move:
         endpoint = old.runtime.endpoint(primary)
         require_target(new, endpoint)
         if self._stage() is Stage.COPYING:
-            _stop_edited_copy(new, self._progress)
+            _stop_edited_clone(new, self._progress)
         image.keep_settings(old, primary)
         return primary, endpoint
 
@@ -119,7 +119,7 @@ class _Move:
         apply(new, progress, new.engine.services())
         _admit(old, new)
         checks.movable_engine(new).follow(progress)
-        services.begin_offsite_line(old, new)
+        services.begin_offsite_lineage(old, new)
 
     def _rehearse(self) -> None:
         """Verify that the new cluster can serve the clients, while the old one still does."""
@@ -225,7 +225,7 @@ class _Outage(outage.Outage):
         return f"remove the cause, then: {command}"
 
 
-def _stop_edited_copy(new: Cluster, progress: Progress) -> None:
+def _stop_edited_clone(new: Cluster, progress: Progress) -> None:
     """Apply what the operator has changed since an earlier attempt, while a restart of the nodes costs no client."""
     if new.project.spec.hosts and render.check(new.project, new.stack()).stale:
         new.runtime.check_programs(new.settings(), progress.step)

@@ -127,7 +127,7 @@ def _repository(spec: ClusterSpec) -> str | None:
     return f"{archive.repository} on {machine}{f' and {archive.second_host}' if archive.second_host else ''}"
 
 
-def begin_offsite_line(old: Cluster, new: Cluster) -> None:
+def begin_offsite_lineage(old: Cluster, new: Cluster) -> None:
     """Let the new cluster upload to a new line of the store, so that a restore takes the old cluster's as ended."""
     both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
     if both_upload and _repository(old.project.spec) != _repository(new.project.spec):

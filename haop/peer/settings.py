@@ -46,4 +46,5 @@ class LinkSettings(Sidecar):
 
 
 def link_of(spec: ClusterSpec) -> LinkSettings | None:
+    """Return the cluster's table `[follow]`; None if it has none."""
     return found if isinstance(found := spec.sidecars.get(LINK), LinkSettings) else None

@@ -18,13 +18,13 @@ class RestoreFailed(StepFailed):
 
 
 class RunningJob:
-    """A step that runs while its output is not read, too."""
+    """The output of a job. The job goes on while its output is not read."""
 
     def __init__(self, output: Iterator[bytes]) -> None:
         self._lines = _lines(output)
 
     def until(self, word: str | None = None) -> list[str]:
-        """Wait for that line, or for the end. Returns the lines before it.
+        """Wait for the line `word`, or for the job's end, and return the lines before it.
 
         Raises:
             StepFailed: with the step's reason.
@@ -49,7 +49,7 @@ class RunningJob:
 
 
 def values(lines: list[str], word: str) -> list[str]:
-    """The rest of each line that begins with that word."""
+    """Return the rest of each line that begins with the word."""
     return [line.removeprefix(f"{word} ") for line in lines if line.startswith(f"{word} ")]
 
 

@@ -125,7 +125,7 @@ def examine(cluster: Cluster) -> Source:
 
 
 def run(link: BoundedConnection, statement: str) -> list[tuple[object, ...]]:
-    """Run a statement that has names from that session; returns its rows."""
+    """Run a statement with names that were read through `haop.cluster.sessions`, and return its rows."""
     cursor = link.execute(statement.encode(errors="surrogateescape"))
     return cursor.fetchall() if cursor.rownumber is not None else []
 

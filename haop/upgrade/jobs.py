@@ -1,4 +1,4 @@
-"""Runs the steps of `templates/upgrade/upgrade.sh.j2` on a node's disk, and reads their output."""
+"""Runs the steps of `templates/upgrade/upgrade.sh.j2` on a node's disk."""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager

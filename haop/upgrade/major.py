@@ -31,7 +31,7 @@ from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, databases, jobs, record, rehearsal
 from haop.upgrade.conversion import CLONE, Conversion
-from haop.upgrade.record import Phase, Record
+from haop.upgrade.record import Phase, UpgradeRecord
 
 BACK = "upgrade --back"
 _START_SECONDS = 300.0
@@ -57,7 +57,7 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
     """
     conversion = rehearsal.renewed(conversion, progress)
     old, new = conversion.old, conversion.new
-    begun = Record(
+    begun = UpgradeRecord(
         phase=Phase.SWITCHING,
         before=configuration.current(old.project.spec),
         after=configuration.current(new.project.spec),
@@ -90,7 +90,7 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
         return replace(_complete(new, begun, progress), outage_seconds=outage_seconds)
 
 
-def resume(project: Project, begun: Record, progress: Progress) -> Result:
+def resume(project: Project, begun: UpgradeRecord, progress: Progress) -> Result:
     """Complete an upgrade that was interrupted after the conversion."""
     new = configuration.cluster_with(project, begun.after)
     with _Outage(new, progress).ended_on_error(), audited(project, "upgrade", node=begun.primary) as outcome:
@@ -126,7 +126,7 @@ class _Outage(outage.Outage):
         return begun.remedy if begun and begun.is_switching else super().remedy()
 
 
-def _switch(conversion: Conversion, begun: Record, progress: Progress) -> float:
+def _switch(conversion: Conversion, begun: UpgradeRecord, progress: Progress) -> float:
     """Clone, stop the old nodes, convert. Returns the time at which writes stopped."""
     old, new, node = conversion.old, conversion.new, conversion.node
     with ExitStack() as running:
@@ -203,7 +203,7 @@ def _configure(cluster: Cluster, primary: str, progress: Progress) -> None:
         feature.forget_timelines(cluster)
 
 
-def _start_primary(cluster: Cluster, begun: Record, progress: Progress) -> None:
+def _start_primary(cluster: Cluster, begun: UpgradeRecord, progress: Progress) -> None:
     name = begun.primary
 
     def accepts_writes() -> bool:
@@ -222,7 +222,7 @@ def _start_primary(cluster: Cluster, begun: Record, progress: Progress) -> None:
         )
 
 
-def _complete(new: Cluster, begun: Record, progress: Progress) -> Result:
+def _complete(new: Cluster, begun: UpgradeRecord, progress: Progress) -> Result:
     """Everything after the new primary's start. Only the standbys and the guard must succeed."""
     replacement.begin(new.project, "upgrade", is_other_cluster=True, statistics=True)
     if begun.phase is Phase.STARTING:
@@ -246,7 +246,7 @@ def complete(cluster: Cluster, progress: Progress) -> Result:
     return Result(cluster, assessment, warnings)
 
 
-def loss(cluster: Cluster, begun: Record) -> str | None:
+def loss(cluster: Cluster, begun: UpgradeRecord) -> str | None:
     """The writes that a return to the old version would lose; None if the new version has never run."""
     if not begun.started_at:
         return None
@@ -256,7 +256,7 @@ def loss(cluster: Cluster, begun: Record) -> str | None:
     return f"{since}; {row_counters.written_rows(cluster, begun.counters)}"
 
 
-def go_back(project: Project, begun: Record, progress: Progress, lost: str | None = None) -> Result:
+def go_back(project: Project, begun: UpgradeRecord, progress: Progress, lost: str | None = None) -> Result:
     """Start the old version on its data. If the new one has run, its data are kept.
 
     Raises:
@@ -308,7 +308,7 @@ def go_back(project: Project, begun: Record, progress: Progress, lost: str | Non
         return complete(old, progress)
 
 
-def _require_old_data(old: Cluster, begun: Record) -> None:
+def _require_old_data(old: Cluster, begun: UpgradeRecord) -> None:
     if "missing" in jobs.run(old, begun.primary, "find", environment=begun.side(new=False)):
         raise Refused(
             f"{begun.primary} no longer has {begun.data(new=False)}, in its folder {begun.folder(new=False)}",
@@ -326,7 +326,7 @@ def _stop_nodes(cluster: Cluster, note: Callable[[str, str], None]) -> None:
     _on_each(names, cluster.runtime.stop)
 
 
-def finish(cluster: Cluster, begun: Record, progress: Progress) -> None:
+def finish(cluster: Cluster, begun: UpgradeRecord, progress: Progress) -> None:
     """Delete the data of the version that does not run."""
     with audited(cluster.project, "upgrade --finish") as outcome:
         outcome.detail = f"deleted {begun.unused_data}"

@@ -35,7 +35,7 @@ class Programs:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
+class UpgradeRecord:
     """An upgrade that has begun."""
 
     phase: Phase
@@ -113,12 +113,12 @@ class _Minor:
     collations: tuple[tuple[str, int], ...]
 
 
-def read(project: Project) -> Record | None:
+def read(project: Project) -> UpgradeRecord | None:
     """The upgrade that is not finished; None if there is none. Raises the errors of `RecordFile.read`."""
     return _file(project).read()
 
 
-def write(project: Project, record: Record, phase: Phase) -> Record:
+def write(project: Project, record: UpgradeRecord, phase: Phase) -> UpgradeRecord:
     """Record the phase, durably."""
     record = replace(record, phase=phase)
     _file(project).write(record)
@@ -147,9 +147,9 @@ def _minor_file(project: Project) -> RecordFile[_Minor]:
     return RecordFile(project.records / "upgrade-minor.json", _Minor, hint)
 
 
-def _file(project: Project) -> RecordFile[Record]:
+def _file(project: Project) -> RecordFile[UpgradeRecord]:
     hint = "if a node is the primary, delete upgrade.json of the records; else see: haop explain record-damaged"
-    return RecordFile(project.records / "upgrade.json", Record, hint)
+    return RecordFile(project.records / "upgrade.json", UpgradeRecord, hint)
 
 
 def for_follower(project: Project) -> list[str]:

@@ -13,7 +13,7 @@ from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.upgrade import configuration, major, minor, record, rehearsal
 from haop.upgrade.conversion import Target
-from haop.upgrade.record import Phase, Record
+from haop.upgrade.record import Phase, UpgradeRecord
 
 _LEFT = {"step-failed", "subscription-disabled"}  # as text, the status shows these findings
 
@@ -78,7 +78,9 @@ def run(cluster: Cluster, request: Request, operator: Operator, progress: Progre
     return _major(cluster, begun, request, operator, progress)
 
 
-def _major(cluster: Cluster, begun: Record | None, request: Request, operator: Operator, progress: Progress) -> Outcome:
+def _major(
+    cluster: Cluster, begun: UpgradeRecord | None, request: Request, operator: Operator, progress: Progress
+) -> Outcome:
     version = cluster.project.spec.postgres
     to = request.to or version
     if record.read_minor(cluster.project) is not None:
@@ -109,7 +111,9 @@ def _target(cluster: Cluster, request: Request, to: int) -> Target:
     return Target(programs, by_dump=request.by_dump, ctype=request.ctype)
 
 
-def _resume(cluster: Cluster, begun: Record, request: Request, operator: Operator, progress: Progress) -> Outcome:
+def _resume(
+    cluster: Cluster, begun: UpgradeRecord, request: Request, operator: Operator, progress: Progress
+) -> Outcome:
     to = request.to or (cluster.project.spec.postgres if request.by_dump else None)
     if request.check or to != begun.after.postgres or (begun.phase is Phase.RETURNING and begun.started_at):
         raise Refused(f"{begun.summary} was interrupted", hint=begun.remedy)
@@ -159,7 +163,7 @@ def _minor(cluster: Cluster, request: Request, operator: Operator, progress: Pro
     return Outcome(text, {**document, "warnings": warnings}, warnings, (plan.new, assessment))
 
 
-def _back(cluster: Cluster, begun: Record | None, operator: Operator, progress: Progress) -> Outcome:
+def _back(cluster: Cluster, begun: UpgradeRecord | None, operator: Operator, progress: Progress) -> Outcome:
     if (
         (pending := replacement.pending(cluster.project))
         and pending.by == major.BACK
@@ -178,7 +182,7 @@ def _back(cluster: Cluster, begun: Record | None, operator: Operator, progress: 
     return _done(major.go_back(cluster.project, begun, progress, lost))
 
 
-def _finish(cluster: Cluster, begun: Record | None, operator: Operator, progress: Progress) -> Outcome:
+def _finish(cluster: Cluster, begun: UpgradeRecord | None, operator: Operator, progress: Progress) -> Outcome:
     document = {"postgres": cluster.project.spec.postgres}
     if not begun:
         return Outcome("no data of another version are kept", document)

@@ -60,7 +60,7 @@ class Folders:
         )
         with self.daemon(theirs) as url:
             served = SourceDaemon(at=time.time() + later, user=1001, group=1002, modules=modules, inherited=inherited)
-            Receiver(task, self.folder, self.store).copy(url, served, time.time(), is_last=is_last)
+            Receiver(task, self.folder, self.store).sync(url, served, time.time(), is_last=is_last)
         return file_sync_status.read(self.folder)
 
     def complete(self, **options):

@@ -96,12 +96,12 @@ def lines_in(folder, source):
     return replace(lines, project=replace(lines.project, name="spare"))
 
 
-def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, adds_places=True, **changes):
+def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, adds_mounts=True, **changes):
     def measure(names):
         return dict.fromkeys(names, Size(2048, 1))
 
     lines, found = lines_in(folder, source), replace(source[1], **changes)
-    options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine, "adds_places": adds_places}
+    options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine, "adds_mounts": adds_mounts}
     return plan.make(found, lines, limits_of(lines), measure, **options)
 
 
@@ -249,7 +249,7 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
 
 def test_only_files_adds_a_place(source, tmp_path):
     earlier = planned(source, tmp_path, exclude=("fixed",)).record
-    plain = planned(source, tmp_path, earlier=earlier, adds_places=False)
+    plain = planned(source, tmp_path, earlier=earlier, adds_mounts=False)
     assert plain.record == earlier
     assert "not copied: fixed (new; to add it: haop follow --files)" in plan.describe(plain)
     assert "fixed" in planned(source, tmp_path, earlier=earlier).chosen

@@ -62,7 +62,7 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
         (tmp_path / "secrets").mkdir()
         (tmp_path / HELD_PASSWORDS).write_text(json.dumps({"shop": held}))
         (tmp_path / AGREED_PASSWORDS).write_text(json.dumps({"shop": env[0]}))
-    cluster = passwords.settle(adopted(tmp_path, env[-1]), None)
+    cluster = passwords.reconcile(adopted(tmp_path, env[-1]), None)
     for may_set in (True, False, True):
         of_application.reconcile(cluster, may_set=may_set)
         assert server == {"shop": result}

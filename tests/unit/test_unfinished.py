@@ -45,7 +45,7 @@ def project(shared):
 
 
 def begin_upgrade(project, phase, *, after=18):
-    begun = upgrade.Record(
+    begun = upgrade.UpgradeRecord(
         phase=phase, before=Programs(17), after=Programs(after), primary="db1", by_dump=True, update_extensions=True
     )
     upgrade.write(project, begun, phase)

@@ -1,7 +1,7 @@
-"""The follower's copy of an adopted application's files, which rsync fetches through the link.
+"""The application in `haop follow`, in a promotion and in the follower's drill. `haop.file_sync` syncs its files.
 
-`survey.py` and `plan.py` choose what is copied, and `places.py` records it. `supervision.py` runs `sender.py` on the
-source, and `containers.py` runs `receiver.py` on the follower; `update.py` is one round. `stopping.py` and
-`starting.py` move the application in a promotion, and `readiness.py` is the drill's check. `reporting.py` tells
-the follower which images the source runs, and `service_images.py` compares and renews them.
+`setup` and `copied_folder` bring it to a new follower. `reporting` tells the follower which images the source runs,
+`service_images` compares and renews them, and `stale_services` records what a promotion could not renew. In a
+promotion, `lease` keeps the source's application stopped, and `starting` starts it here. `coverage` and `readiness`
+report what the follower lacks.
 """

@@ -34,7 +34,7 @@ def findings(project: Project, own: Pairing) -> Iterator[Finding]:
     if not (record := synced_mounts.record(project.records).read()):
         message = "[follow] has files = true, but no places are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
-    elif own.stage is Stage.SOURCE and (found := survey.examine(project, only_places=True)) and not found.problem:
+    elif own.stage is Stage.SOURCE and (found := survey.examine(project, only_mounts=True)) and not found.problem:
         yield from of_mounts(found, record, (*found.exclude, *their_exclude(project)), command)
     elif own.stage is Stage.FOLLOWER:
         yield from of_follower(project, own)
@@ -72,7 +72,7 @@ def new_volumes(project: Project, own: Pairing) -> Iterator[Finding]:
 def uncopyable(project: Project) -> list[str]:
     """For a follower: the mounts with data that haop cannot copy, unless the user has excluded them."""
     with tolerated("the application's mounts were not examined", HaopError, OSError):
-        if (record := synced_mounts.active(project)) and (found := survey.examine(project, only_places=True)):
+        if (record := synced_mounts.active(project)) and (found := survey.examine(project, only_mounts=True)):
             report, exclude = running_services.of_source(project.records), (*found.exclude, *their_exclude(project))
             names = {name for name, why in found.omitted.items() if why in {Omission.ANONYMOUS, Omission.SINGLE_FILE}}
             names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {

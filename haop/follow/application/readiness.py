@@ -61,7 +61,7 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
     if not (own and link and lines):
         return None
     reporting.ask_source(project)
-    problems = [*of_copy(project, own)] if link.files else []
+    problems = [*of_file_sync(project, own)] if link.files else []
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
     stack = Stack(project.spec.name, own, lines, cluster.runtime.containers(node))
@@ -78,7 +78,7 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
     )
 
 
-def of_copy(project: Project, own: Pairing) -> Iterator[Problem]:
+def of_file_sync(project: Project, own: Pairing) -> Iterator[Problem]:
     now = time.time()
     state = file_sync_status.of_term(project.records, own.term) or FileSyncStatus(term=own.term, since=now)
     report = FilesReport(state=state, container=file_sync_status.container_name(project.spec.name), at=now)
@@ -112,7 +112,7 @@ class Stack:
         except CommandFailed as error:
             hint = f"copy a missing file from {self._own.peer}, or set a missing variable; {self._compose('config -q')}"
             return [Problem("compose", f"Compose cannot read the application's files: {error.message}", hint)], False
-        problems = [*self._of_lines(config), *self._images(config), *self._paths(config), *self._external(config)]
+        problems = [*self._of_override(config), *self._images(config), *self._paths(config), *self._external(config)]
         if self._lines.service not in config["services"]:
             return problems, False
         found = logins.examine(config, self._lines.service, verifiers)
@@ -125,7 +125,7 @@ class Stack:
             if not is_created_by_haop:
                 yield from self._path(file, "Compose")
 
-    def _of_lines(self, config: Mapping[str, Any]) -> Iterator[Problem]:
+    def _of_override(self, config: Mapping[str, Any]) -> Iterator[Problem]:
         named = config["services"].get(self._lines.service, {}).get("labels", {}).get(GUEST)
         if named != self._cluster:
             fault = f"lead to the cluster {named}" if named else "are missing"

@@ -107,7 +107,7 @@ def examine(
     spec: ClusterSpec,
     adoption: AdoptionRecord,
     *,
-    adds_places: bool,
+    adds_mounts: bool,
     progress: Progress,
 ) -> SyncPlan:
     """Plan the copy for the follower in `root`. Changes nothing.
@@ -134,7 +134,7 @@ def examine(
         exclude=exclude,
         earlier=synced_mounts.record(records_of(root)).read() if adoption == AdoptionRecord.read(root) else None,
         shares_engine=helpers.is_running(docker, offer.container),
-        adds_places=adds_places,
+        adds_mounts=adds_mounts,
     )
     for file in copied_folder.missing_files(lines):
         if not made.brings(file):
