@@ -33,7 +33,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
-from haop.upgrade import record as upgrades
+from haop.upgrade import records as upgrades
 
 
 def plan(cluster: Cluster, progress: Progress) -> AdoptionRecord:

@@ -100,7 +100,7 @@ class AdoptionRecord:
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:
-        """The record of a project; None if the project was not adopted. Raises the errors of `RecordFile.read`."""
+        """The record of a project; None if the project was not adopted. Raises `Damaged`."""
         return RecordFile(path(folder), cls, _WITHOUT_IT).read()
 
     @classmethod

@@ -11,8 +11,8 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
 from haop.operations import desired_configuration
 from haop.project import CONFIG, Edit, Project, loading, toml_text
-from haop.upgrade import record
-from haop.upgrade.record import Programs
+from haop.upgrade import records
+from haop.upgrade.records import Programs
 
 _OFFICIAL = re.compile(r"(?P<name>(.*/)?postgres:)\d+(\.\d+)?(?P<variant>-[a-z]+[\d.]*)?(@.+)?")
 
@@ -23,7 +23,7 @@ def current(spec: ClusterSpec) -> Programs:
 
 def needs_folder(opened: Project, *, is_ending: bool) -> bool:
     """Whether `haop upgrade` applies the folder. `is_ending` stands for --back and --finish."""
-    begun = record.read(opened)
+    begun = records.read(opened)
     if begun and begun.is_switching:  # the other version may need a correction, and `haop up` is refused
         return True
     if is_ending or desired_configuration.problem(opened):

@@ -12,7 +12,7 @@ from haop.runtimes.jobs import RunningJob, values
 from haop.system.tolerance import tolerated
 from haop.upgrade import jobs
 from haop.upgrade.databases import Offer, Source
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 from haop.upgrade.stored_results import Dependent
 
 CLONE = "haop_upgrade"  # its application_name on the primary

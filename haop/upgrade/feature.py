@@ -6,23 +6,19 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
-from haop.upgrade import databases, record
-from haop.upgrade.record import Phase
+from haop.upgrade import databases, records
+from haop.upgrade.records import Phase
 
 
 class UpgradeFeature(Feature):
     def after_replacement(self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress) -> list[str]:
         return [*_statistics(cluster, progress)] if task is Task.STATISTICS else []
 
-    def after_deletion(self, cluster: Cluster) -> None:
-        record.clear(cluster.project)
-        record.write_minor(cluster.project, None)
-
 
 def _statistics(cluster: Cluster, progress: Progress) -> Iterator[str]:
-    if (begun := record.read(cluster.project)) and not begun.has_returned:
+    if (begun := records.read(cluster.project)) and not begun.has_returned:
         if begun.phase is Phase.SERVING:
-            record.write(cluster.project, begun, Phase.DONE)
+            records.write(cluster.project, begun, Phase.DONE)
         with progress.step("update extensions" if begun.update_extensions else "look for outdated extensions"):
             yield from databases.update_extensions(cluster, agreed=begun.update_extensions)
     with progress.step("make statistics") as say:

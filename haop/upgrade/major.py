@@ -29,9 +29,9 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
-from haop.upgrade import configuration, databases, jobs, record, rehearsal
+from haop.upgrade import configuration, databases, jobs, records, rehearsal
 from haop.upgrade.conversion import CLONE, Conversion
-from haop.upgrade.record import Phase, UpgradeRecord
+from haop.upgrade.records import Phase, UpgradeRecord
 
 BACK = "upgrade --back"
 _START_SECONDS = 300.0
@@ -73,7 +73,7 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
         try:
             stopped_at = _switch(conversion, begun, progress)
         except BaseException as error:
-            if record.read(old.project):
+            if records.read(old.project):
                 stopped.enter_context(watch)
                 go_back(old.project, begun, progress)
             conversion.discard()
@@ -83,7 +83,7 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
             raise HaopError(f"the upgrade failed: {error.message}", hint=hint) from error
         stopped.enter_context(watch)
         begun = replace(begun, started_at=SYSTEM_CLOCK.now().isoformat(timespec="seconds"))
-        begun = record.write(old.project, begun, Phase.STARTING)
+        begun = records.write(old.project, begun, Phase.STARTING)
         _start_primary(new, begun, progress)
         outage_seconds = SYSTEM_CLOCK.monotonic() - stopped_at
         outcome.detail += f"; no primary for {outage_seconds:.1f} s"
@@ -111,7 +111,7 @@ class _Outage(outage.Outage):
 
     def start(self) -> None:
         project = self.cluster.project
-        if not ((begun := record.read(project)) and begun.is_switching):
+        if not ((begun := records.read(project)) and begun.is_switching):
             super().start()
         elif begun.phase is Phase.STARTING:
             resume(project, begun, self.progress)
@@ -122,7 +122,7 @@ class _Outage(outage.Outage):
         return f"{super().result()}, with PostgreSQL {self.cluster.project.spec.postgres}"
 
     def remedy(self) -> str:
-        begun = record.read(self.project)
+        begun = records.read(self.project)
         return begun.remedy if begun and begun.is_switching else super().remedy()
 
 
@@ -141,7 +141,7 @@ def _switch(conversion: Conversion, begun: UpgradeRecord, progress: Progress) ->
         if rehearsal.whole_primary(old) != node:
             raise HaopError("the primary has changed meanwhile")
         with progress.step("checkpoint; the clone catches up"):
-            record.write(old.project, begun, Phase.SWITCHING)
+            records.write(old.project, begun, Phase.SWITCHING)
             stop_features(old)
             guard_hold.pause(old.project, None, guard_hold.REPLACING)
             _exclude_others(old, progress)
@@ -228,7 +228,7 @@ def _complete(new: Cluster, begun: UpgradeRecord, progress: Progress) -> Result:
     if begun.phase is Phase.STARTING:
         with tolerated("a way back cannot count the writes that it loses"):
             begun = replace(begun, counters=row_counters.identity(new))
-        record.write(new.project, begun, Phase.SERVING)
+        records.write(new.project, begun, Phase.SERVING)
         # The clones may take hours, in which the planner would have to guess.
         with tolerated("the planner has no statistics yet"), progress.step("make rough statistics") as say:
             databases.analyse(new, say, rough=True)
@@ -285,7 +285,7 @@ def go_back(project: Project, begun: UpgradeRecord, progress: Progress, lost: st
         audited(project, "upgrade --back", node=begun.primary) as outcome,
     ):
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
-        begun = record.write(project, begun, Phase.RETURNING)
+        begun = records.write(project, begun, Phase.RETURNING)
         stop_features(old)
         guard_hold.pause(project, None, guard_hold.REPLACING)
         _exclude_others(old, progress)
@@ -301,10 +301,10 @@ def go_back(project: Project, begun: UpgradeRecord, progress: Progress, lost: st
             _start_primary(old, begun, progress)
         replacement.begin(project, BACK, are_older=has_run, is_other_cluster=has_run)
         if has_run:
-            record.write(project, replace(begun, has_returned=True), Phase.DONE)
+            records.write(project, replace(begun, has_returned=True), Phase.DONE)
         else:
             jobs.run(old, begun.primary, "discard", begun.folder(new=True))
-            record.clear(project)
+            records.clear(project)
         return complete(old, progress)
 
 
@@ -330,11 +330,11 @@ def finish(cluster: Cluster, begun: UpgradeRecord, progress: Progress) -> None:
     """Delete the data of the version that does not run."""
     with audited(cluster.project, "upgrade --finish") as outcome:
         outcome.detail = f"deleted {begun.unused_data}"
-        begun = record.write(cluster.project, begun, Phase.FINISHING)
+        begun = records.write(cluster.project, begun, Phase.FINISHING)
         for node in cluster.project.spec.nodes:
             with progress.step(f"delete {begun.unused_data} on {node.name}"):
                 jobs.run(cluster, node.name, "discard", begun.folder(new=begun.has_returned))
-        record.clear(cluster.project)
+        records.clear(cluster.project)
 
 
 def _on_each(nodes: Sequence[str], action: Callable[[str], object], *, at_once: bool = True) -> None:

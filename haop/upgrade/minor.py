@@ -18,10 +18,10 @@ from haop.project import config_file, pairing
 from haop.project.audit import audited
 from haop.runtimes.jobs import StepFailed
 from haop.system.progress import Progress
-from haop.upgrade import collations, configuration, databases, hosts, images, jobs, record
+from haop.upgrade import collations, configuration, databases, hosts, images, jobs, records
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Collation, Offer
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 from haop.upgrade.rehearsal import whole_primary
 
 _BUILD = """SELECT current_setting('server_version_num')::int, version(), setting
@@ -145,7 +145,7 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
         )
     cluster.runtime.check(cluster.settings())
     new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
-    pending = record.read_minor(cluster.project)
+    pending = records.read_minor(cluster.project)
     choice = _Choice(new, new)
     with command_lock.released_for_images(cluster.project):
         if new.deployment.in_containers:  # a repeat completes the upgrade, and does not begin the next one
@@ -205,7 +205,7 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
     render.check(project, new.stack())
     with audited(project, "upgrade") as outcome:
         outcome.detail = f"{', '.join(found.outdated) or 'no node'} to PostgreSQL {found.build}"
-        record.write_minor(project, {(use.database, use.oid) for use, _ in found.changed})
+        records.write_minor(project, {(use.database, use.oid) for use, _ in found.changed})
         for tag in found.tags:
             tag.machine.tag(tag.image, tag.name)
         config_file.save_edits(project)  # a repeated command takes the programs from there
@@ -213,7 +213,7 @@ def upgrade(found: Plan, progress: Progress) -> tuple[status.Assessment, list[st
         _roll(found, progress)
         _rebuild(found, progress)
         outcome.detail += f"; rebuilt {len(found.indexes)} indexes" if found.indexes else ""
-        record.write_minor(project, None)
+        records.write_minor(project, None)
     return status.observe(new), [*found.warnings, *databases.update_extensions(new, agreed=False)]
 
 
@@ -282,9 +282,9 @@ def _roll(found: Plan, progress: Progress) -> None:
         _require_new_programs(found)
     except HaopError as error:
         hint = (
-            Hint(f"{error.hint}; then {record.MINOR_REMEDY}", includes=[error.hint, record.MINOR_REMEDY])
+            Hint(f"{error.hint}; then {records.MINOR_REMEDY}", includes=[error.hint, records.MINOR_REMEDY])
             if error.hint
-            else record.MINOR_REMEDY
+            else records.MINOR_REMEDY
         )
         if old := found.outdated.get(found.primary):
             key = f'[compose] image = "{old.image}"' if old.image else f'[local] bindir = "{old.bindir}"'
@@ -307,7 +307,7 @@ def _rebuild(found: Plan, progress: Progress) -> None:
         failures += failed
         if not failed:
             left = {key for key in left if key[0] != database}
-            record.write_minor(found.new.project, left)
+            records.write_minor(found.new.project, left)
     if failures:
         raise HaopError(
             f"the nodes run PostgreSQL {found.build}, but indexes are not rebuilt: {'; '.join(failures)}",

@@ -20,7 +20,7 @@ from haop.runtimes.jobs import RestoreFailed, StepFailed, values
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
-from haop.upgrade import configuration, databases, jobs, record, stored_results
+from haop.upgrade import configuration, databases, jobs, records, stored_results
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Offer, Source
 from haop.upgrade.stored_results import Dependent
@@ -67,7 +67,7 @@ class Plan:
         else:
             yield f"then there is no standby and no failover for {_about(self.unreplicated_seconds)}"
         yield f"it takes {size(self.disk_bytes)} of disk: the old data are kept until haop upgrade --finish"
-        yield from record.for_follower(conversion.old.project)
+        yield from records.for_follower(conversion.old.project)
         if self.extensions:
             yield f"extensions with a newer version: {', '.join(self.extensions)}"
         if ctype := conversion.target.ctype:

@@ -11,9 +11,9 @@ from haop.project import load
 from haop.state.core import replacement
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
-from haop.upgrade import configuration, major, minor, record, rehearsal
+from haop.upgrade import configuration, major, minor, records, rehearsal
 from haop.upgrade.conversion import Target
-from haop.upgrade.record import Phase, UpgradeRecord
+from haop.upgrade.records import Phase, UpgradeRecord
 
 _LEFT = {"step-failed", "subscription-disabled"}  # as text, the status shows these findings
 
@@ -66,7 +66,7 @@ def run(cluster: Cluster, request: Request, operator: Operator, progress: Progre
         Refused: nothing was changed.
         HaopError: a step failed; the message says which version runs.
     """
-    begun, version = record.read(cluster.project), cluster.project.spec.postgres
+    begun, version = records.read(cluster.project), cluster.project.spec.postgres
     if request.back:
         return _back(cluster, begun, operator, progress)
     if request.finish:
@@ -83,8 +83,8 @@ def _major(
 ) -> Outcome:
     version = cluster.project.spec.postgres
     to = request.to or version
-    if record.read_minor(cluster.project) is not None:
-        raise Refused("a minor upgrade is not complete", hint=record.MINOR_REMEDY)
+    if records.read_minor(cluster.project) is not None:
+        raise Refused("a minor upgrade is not complete", hint=records.MINOR_REMEDY)
     if to == version:
         cluster.runtime.check(cluster.settings())  # names the steps, if haop.toml was changed by hand
         if begun and not (begun.has_returned or request.check) and replacement.pending(cluster.project):
@@ -100,7 +100,7 @@ def _major(
 def state_after_interruption(before: Cluster) -> str:
     """The message for an operator who pressed Ctrl-C."""
     project = load(before.project.root)
-    if (begun := record.read(project)) and not begun.is_settled:
+    if (begun := records.read(project)) and not begun.is_settled:
         return f"{begun.summary} is not complete; {begun.remedy}"
     rest = "; to complete the last steps: haop up" if replacement.pending(project) else ""
     return f"the cluster has PostgreSQL {project.spec.postgres}, and all writes{rest}"
@@ -146,7 +146,7 @@ def _upgrade(cluster: Cluster, target: Target, request: Request, operator: Opera
 
 def _minor(cluster: Cluster, request: Request, operator: Operator, progress: Progress) -> Outcome:
     spec = cluster.project.spec
-    is_confirmed = record.read_minor(cluster.project) is not None and not request.names_programs
+    is_confirmed = records.read_minor(cluster.project) is not None and not request.names_programs
     plan = minor.plan(cluster, _target(cluster, request, spec.postgres).programs, progress)
     document = {"postgres": spec.postgres, "plan": plan.document(), "warnings": plan.warnings}
     if plan.is_empty:
@@ -177,7 +177,7 @@ def _back(cluster: Cluster, begun: UpgradeRecord | None, operator: Operator, pro
         raise Refused("no data of an older version are kept", hint="see the state of the cluster: haop status")
     if (lost := major.loss(cluster, begun)) and begun.phase is not Phase.RETURNING:
         kept = f"{begun.data(new=True)} are kept until haop upgrade --finish"
-        operator.tell([f"this loses {lost}", kept, *record.for_follower(cluster.project)])
+        operator.tell([f"this loses {lost}", kept, *records.for_follower(cluster.project)])
         operator.confirm(f"Return to {begun.data(new=False)}?")
     return _done(major.go_back(cluster.project, begun, progress, lost))
 

@@ -5,15 +5,15 @@ from collections.abc import Iterator
 from haop.model.finding import Finding, Severity
 from haop.project import Project, locks
 from haop.project.unfinished import Unfinished
-from haop.upgrade import record
+from haop.upgrade import records
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
-    if (left := record.read_minor(project)) is not None:
+    if (left := records.read_minor(project)) is not None:
         names = ", ".join(sorted({name for name, _ in left}))
         message = "a minor upgrade is not complete" + (f": indexes on text may be wrong in {names}" if left else "")
-        yield Unfinished(_running(project, "a minor upgrade") or _interrupted(message, record.MINOR_REMEDY))
-    if not (begun := record.read(project)):
+        yield Unfinished(_running(project, "a minor upgrade") or _interrupted(message, records.MINOR_REMEDY))
+    if not (begun := records.read(project)):
         return
     if begun.is_settled:
         # Without a hint, which would change the exit code of `haop status --strict`.

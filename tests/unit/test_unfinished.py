@@ -12,8 +12,8 @@ from haop.operations.init import InitOptions, initialise
 from haop.project import intent, load, moved, unfinished
 from haop.state.core import replacement
 from haop.state.core.move import Departure
-from haop.upgrade import record as upgrade
-from haop.upgrade.record import Phase, Programs
+from haop.upgrade import records as upgrade
+from haop.upgrade.records import Phase, Programs
 
 FILES = ("moved.json", "arriving.json", "adopt.json", "upgrade.json", "upgrade-minor.json", "replaced.json")
 DAMAGE = (

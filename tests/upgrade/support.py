@@ -15,7 +15,7 @@ from haop.model.config.endpoint import WAIT_SECONDS
 from haop.project import load, load_folder
 from haop.system.waiting import meanwhile, wait_until
 from haop.upgrade import configuration
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 from tests import support
 from tests.conftest import require_bindir, require_image
 from tests.releases import golden

@@ -6,7 +6,7 @@ from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import ClusterSpec
 from haop.upgrade.configuration import edited, target
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 
 pytestmark = pytest.mark.quick
 TEXT = """[cluster]

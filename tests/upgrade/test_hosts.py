@@ -13,7 +13,7 @@ from haop.system.programs import run
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, images
 from haop.upgrade.hosts import source, stage
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 from tests import support
 from tests.conftest import require_hosts, require_image
 from tests.hosts.lab import hosts

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from haop.upgrade import record
+from haop.upgrade import records
 from tests.failure_points import fail
 from tests.hints import follow_hints
 from tests.upgrade.support import assert_contents, fill, haop, old_cluster, to, upgrade, writing
@@ -21,7 +21,7 @@ def shared(runtime):
 @pytest.fixture
 def shop(shared):
     yield shared
-    if record.read(shared.project):
+    if records.read(shared.project):
         upgrade(shared, "--back")
         upgrade(shared, "--finish")
 

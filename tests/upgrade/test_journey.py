@@ -10,7 +10,7 @@ import psycopg
 import pytest
 
 from haop.connect import dsn
-from haop.upgrade import record
+from haop.upgrade import records
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived
@@ -61,7 +61,7 @@ class Life:
         return current(self.first)
 
     def possible(self):
-        begun = record.read(self.first.project)
+        begun = records.read(self.first.project)
         steps = [
             self.failover,
             self.new_passwords,

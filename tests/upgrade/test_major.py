@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.upgrade import major, record, rehearsal
+from haop.upgrade import major, records, rehearsal
 from haop.upgrade.conversion import Target
 from tests import support
 from tests.guard.conftest import await_healthy, await_primary, await_watching
@@ -93,5 +93,5 @@ def test_cluster_fails_over_after_the_rehearsal_and_after_the_upgrade_and_frees_
         assert "haop upgrade --finish" in haop(cluster, "upgrade", *to(runtime, 19), "--yes", code=2).stderr
         upgrade(cluster, "--finish")
         assert not [*(cluster.project.state / "local").glob("*/postgres-16")]
-        assert not record.read(cluster.project)
+        assert not records.read(cluster.project)
         assert "no data of an older version" in haop(cluster, "upgrade", "--back", "--yes", code=2).stderr

@@ -14,7 +14,7 @@ import pytest
 
 from haop.docker.base_image import Lineage
 from haop.system.files import shipped
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 from tests import support
 from tests.conftest import require_bindir, require_image
 from tests.upgrade.support import assert_public_keys, current, haop, old_cluster, sql, upgrade, write_programs, writing

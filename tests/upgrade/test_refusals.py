@@ -9,7 +9,7 @@ from haop.errors import Refused
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.upgrade import rehearsal
 from haop.upgrade.conversion import Target
-from haop.upgrade.record import Programs
+from haop.upgrade.records import Programs
 from tests import support
 from tests.upgrade.support import fill, haop, old_cluster, sql
 

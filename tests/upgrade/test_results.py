@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from haop.model.versions import VERSIONS
-from haop.upgrade import major, record, rehearsal, stored_results
+from haop.upgrade import major, records, rehearsal, stored_results
 from haop.upgrade.conversion import Target
 from tests import support
 from tests.upgrade.support import current, haop, old_cluster, programs, sql, to, upgrade
@@ -47,7 +47,7 @@ def shared(runtime):
 @pytest.fixture
 def shop(shared):
     yield shared
-    if record.read(shared.project):
+    if records.read(shared.project):
         upgrade(shared, "--back")
         upgrade(shared, "--finish")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.upgrade import record
+from haop.upgrade import records
 from tests import support
 from tests.logical.support import eventually
 from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, sql, to, upgrade, writing
@@ -18,7 +18,7 @@ def shared(runtime):
 @pytest.fixture
 def shop(shared):
     yield shared
-    if record.read(shared.project):
+    if records.read(shared.project):
         upgrade(shared, "--back")
         upgrade(shared, "--finish")
     assert_contents(shared, 16)
@@ -53,7 +53,7 @@ def test_failed_upgrade_keeps_every_write_and_wal_that_was_not_collected(shop, r
         haop(shop, "upgrade", *to(runtime, 17), "--yes", code=1, interrupt=("fail", "convert"))
         ledger.await_write()
     ledger.assert_whole(shop)
-    assert not record.read(shop.project)
+    assert not records.read(shop.project)
     assert support.run_shell_on_node(shop, "db2", 'cat "$PGDATA.discarded/.note"') == "kept\n"
 
 

@@ -9,7 +9,7 @@ from shlex import quote
 
 from haop.model.hint import Hint
 from haop.project import Project, pairing
-from haop.project.record_file import RecordFile
+from haop.state.record import Deleted, Record
 
 MINOR_REMEDY = Hint("complete the upgrade: haop up; haop upgrade", "up")
 
@@ -113,43 +113,53 @@ class _Minor:
     collations: tuple[tuple[str, int], ...]
 
 
+MAJOR_UPGRADE = Record(
+    "upgrade.json",
+    UpgradeRecord,
+    about="The phase of a major upgrade, until `haop upgrade --finish`.",
+    deleted=Deleted.WITH_DATA,
+    repair="if a node is the primary, delete upgrade.json of the records; else see: haop explain record-damaged",
+    reserved=True,
+    indented=True,
+)
+MINOR_UPGRADE = Record(
+    "upgrade-minor.json",
+    _Minor,
+    about="The collations whose indexes a minor upgrade has yet to rebuild.",
+    deleted=Deleted.WITH_DATA,
+    repair=Hint(
+        f"delete it; the catalogs still name the collations whose version has changed; then {MINOR_REMEDY}",
+        includes=[MINOR_REMEDY],
+    ),
+    reserved=True,
+    indented=True,
+)
+
+
 def read(project: Project) -> UpgradeRecord | None:
-    """The upgrade that is not finished; None if there is none. Raises the errors of `RecordFile.read`."""
-    return _file(project).read()
+    """The upgrade that is not finished; None if there is none. Raises `Damaged`."""
+    return MAJOR_UPGRADE.read(project)
 
 
 def write(project: Project, record: UpgradeRecord, phase: Phase) -> UpgradeRecord:
     """Record the phase, durably."""
     record = replace(record, phase=phase)
-    _file(project).write(record)
+    MAJOR_UPGRADE.write(project, record)
     return record
 
 
 def clear(project: Project) -> None:
-    _file(project).write(None)
+    MAJOR_UPGRADE.write(project, None)
 
 
 def read_minor(project: Project) -> set[tuple[str, int]] | None:
     """The database and OID of each collation that an unfinished minor upgrade has left; None if there is no upgrade."""
-    found = _minor_file(project).read()
+    found = MINOR_UPGRADE.read(project)
     return None if found is None else {*found.collations}
 
 
 def write_minor(project: Project, collations: set[tuple[str, int]] | None) -> None:
-    _minor_file(project).write(None if collations is None else _Minor(tuple(sorted(collations))))
-
-
-def _minor_file(project: Project) -> RecordFile[_Minor]:
-    hint = Hint(
-        f"delete it; the catalogs still name the collations whose version has changed; then {MINOR_REMEDY}",
-        includes=[MINOR_REMEDY],
-    )
-    return RecordFile(project.records / "upgrade-minor.json", _Minor, hint)
-
-
-def _file(project: Project) -> RecordFile[UpgradeRecord]:
-    hint = "if a node is the primary, delete upgrade.json of the records; else see: haop explain record-damaged"
-    return RecordFile(project.records / "upgrade.json", UpgradeRecord, hint)
+    MINOR_UPGRADE.write(project, None if collations is None else _Minor(tuple(sorted(collations))))
 
 
 def for_follower(project: Project) -> list[str]:
