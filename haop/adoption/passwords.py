@@ -4,7 +4,6 @@ haop never writes such a password into `.env`, which is the operator's. It keeps
 `.env` is set as soon as the application has it, too.
 """
 
-import json
 import logging
 import re
 import secrets
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.adoption.container import connect_client
+from haop.adoption.records import AGREED_PASSWORDS
 from haop.application import compose_project, logins
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster, sessions
@@ -28,8 +28,8 @@ from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
 from haop.project import ENV, Edit, env_file, retired_passwords
 from haop.project.audit import record
-from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
-from haop.system import state_file
+from haop.state.core.passwords import HELD_PASSWORDS
+from haop.state.record import Record
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
@@ -164,17 +164,13 @@ def _set(cluster: Cluster, link: BoundedConnection, passwords: Mapping[str, str]
     return changed
 
 
-def _recorded(cluster: Cluster, name: str) -> dict[str, str]:
-    with suppress(OSError, ValueError, TypeError):
-        return dict(json.loads((cluster.project.records / name).read_bytes()))
-    return {}
+def _recorded(cluster: Cluster, stored: Record[dict[str, str]]) -> dict[str, str]:
+    return stored.read_if_intact(cluster.project) or {}
 
 
-def _write(cluster: Cluster, name: str, passwords: Mapping[str, str]) -> None:
-    if passwords != _recorded(cluster, name):
-        path = cluster.project.records / name
-        state_file.make_folder(path.parent, mode=0o700)
-        state_file.replace(path, json.dumps(passwords), mode=0o600)
+def _write(cluster: Cluster, stored: Record[dict[str, str]], passwords: Mapping[str, str]) -> None:
+    if passwords != _recorded(cluster, stored):
+        stored.write(cluster.project, dict(passwords))
 
 
 def add_own_superuser(cluster: Cluster, state: AdoptionRecord) -> Cluster:

@@ -1,9 +1,7 @@
 """The roles that haop logs in as, in every cluster."""
 
-import json
 import shlex
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import replace
 
 from haop.errors import BadConfiguration, Refused
@@ -13,7 +11,7 @@ from haop.model.hint import Hint
 from haop.postgres.connection import Login, Sessions
 from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, Project, Secrets, require_usable
-from haop.project.records import HELD_PASSWORDS
+from haop.state.core.passwords import HELD_PASSWORDS
 
 
 class Accounts:
@@ -104,6 +102,5 @@ class Accounts:
     def held_passwords(self) -> dict[str, str]:
         """The passwords that an adopted application has in its own variables, where they differ from `.env`."""
         if self._spec.application.shares_machine:
-            with suppress(OSError, ValueError):
-                return dict(json.loads((self._project.records / HELD_PASSWORDS).read_bytes()))
+            return HELD_PASSWORDS.read_if_intact(self._project) or {}
         return {}

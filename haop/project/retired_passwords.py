@@ -1,26 +1,19 @@
 """Passwords that `.env` still had at a promotion, although the other machine had replaced them. haop sets none."""
 
-import json
 from collections.abc import Mapping
-from contextlib import suppress
 
 from haop.project import Project
-from haop.project.records import RETIRED_PASSWORDS
-from haop.system import state_file
+from haop.state.core.passwords import RETIRED_PASSWORDS
 
 
 def read(project: Project) -> dict[str, str]:
-    """By role."""
-    with suppress(FileNotFoundError, ValueError, TypeError):
-        return dict(json.loads((project.records / RETIRED_PASSWORDS).read_bytes()))
-    return {}
+    """Return the retired passwords by role."""
+    return RETIRED_PASSWORDS.read(project) or {}
 
 
 def write(project: Project, passwords: Mapping[str, str]) -> None:
     if passwords != read(project):
-        path = project.records / RETIRED_PASSWORDS
-        state_file.make_folder(path.parent, mode=0o700)
-        state_file.replace(path, json.dumps(passwords), mode=0o600)
+        RETIRED_PASSWORDS.write(project, dict(passwords))
 
 
 def others(project: Project, passwords: Mapping[str, str]) -> dict[str, str]:

@@ -1,15 +1,14 @@
 """The secrets that only the records have: former passwords, and those of the other machine. Logs may be as old."""
 
-import json
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from haop.adoption.records import AGREED_PASSWORDS
 from haop.follow import stored
 from haop.project import CONFIG, ENV, pairing
-from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS
 from haop.report import configuration
-from haop.state.core.passwords import SUPERUSER_PASSWORDS
+from haop.state.core.passwords import HELD_PASSWORDS, RETIRED_PASSWORDS, SUPERUSER_PASSWORDS
 
 _DAMAGED = (OSError, ValueError, TypeError)
 
@@ -17,9 +16,8 @@ _DAMAGED = (OSError, ValueError, TypeError)
 def read(records: Path) -> Iterator[str]:
     """A damaged record costs only its own secrets."""
     yield from (SUPERUSER_PASSWORDS.read_if_intact(records) or "").splitlines()
-    for name in (AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS):
-        with suppress(*_DAMAGED):
-            yield from map(str, dict(json.loads((records / name).read_bytes())).values())
+    for record in (AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS):
+        yield from (record.read_if_intact(records) or {}).values()
     with suppress(*_DAMAGED):
         for passwords in stored.earlier_passwords(records).values():
             yield from map(str, passwords)

@@ -8,13 +8,14 @@ from unittest.mock import Mock
 import pytest
 
 from haop.adoption import passwords as of_application
+from haop.adoption.records import AGREED_PASSWORDS
 from haop.follow import configuration, passwords, running_promotion, stored
 from haop.follow.exchange import Exchange
 from haop.postgres import roles
 from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, pairing
 from haop.project.pairing import Pairing, Stage
-from haop.project.records import AGREED_PASSWORDS, HELD_PASSWORDS
+from haop.state.core.passwords import HELD_PASSWORDS
 
 pytestmark = pytest.mark.quick
 

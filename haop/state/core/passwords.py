@@ -15,3 +15,15 @@ SUPERUSER_PASSWORDS = Record(
     about="The superuser's last valid password; during a change, the new one before it.",
     secret=True,
 )
+RETIRED_PASSWORDS = Record(
+    "secrets/retired_passwords.json",
+    dict[str, str],
+    about="Passwords that `.env` still had at a promotion, although the other machine had replaced them.",
+    secret=True,
+)
+HELD_PASSWORDS = Record(
+    "secrets/held_passwords.json",
+    dict[str, str],
+    about="The passwords in an adopted application's own variables, where they differ from `.env`.",
+    secret=True,
+)

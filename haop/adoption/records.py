@@ -1,0 +1,10 @@
+"""What only the adoption stores; `haop.application.adoption_record` has the record of its progress."""
+
+from haop.state.record import Record
+
+AGREED_PASSWORDS = Record(
+    "secrets/agreed_passwords.json",
+    dict[str, str],
+    about="The last passwords that both `.env` and an adopted database had.",
+    secret=True,
+)
