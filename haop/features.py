@@ -31,6 +31,8 @@ FEATURES = [
     "haop.monitoring",
     "haop.upgrade",
     "haop.adoption",
+    "haop.application",
+    "haop.file_sync",
 ]
 
 

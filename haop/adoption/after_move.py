@@ -21,6 +21,7 @@ from haop.application import (
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.application.records import HOSTS_OVERRIDE
 from haop.cluster import Cluster
 from haop.docker.containers import GUEST
 from haop.errors import HaopError, Refused
@@ -41,7 +42,7 @@ def apply_rename(project: Project, progress: Progress) -> None:
             old = renamed.apply_rename(Cluster.of(load_folder(folder)), state, progress, successor=root).project
             project_folder.claim(old)
             moved.set_departure(old, departure)  # with the new path
-    override_record.hosts_record(project).write(relocation.write_names(relocation.after_rename(root, lines), root))
+    HOSTS_OVERRIDE.write(project, relocation.write_names(relocation.after_rename(root, lines), root))
 
 
 def reclaim(cluster: Cluster, progress: Progress) -> None:
@@ -82,7 +83,7 @@ def join(cluster: Cluster, folder: Path) -> None:
     except HaopError as error:
         hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"
         raise Refused(f"Compose cannot read the files in {folder}: {error.message}", hint=hint) from error
-    override_record.hosts_record(cluster.project).write(relocation.write_names(lines, cluster.project.root))
+    HOSTS_OVERRIDE.write(cluster.project, relocation.write_names(lines, cluster.project.root))
 
 
 def _has_other_cluster(project: Project, lines: Override) -> bool:

@@ -72,12 +72,6 @@ class AdoptionFeature(Feature):
         gitignore.provide(cluster.project.root, cluster.project.spec)
         after_move.join(cluster, start)
 
-    def after_deletion(self, cluster: Cluster) -> None:
-        if cluster.project.spec.application.hosts_endpoint:
-            from haop.application import override_record
-
-            override_record.hosts_record(cluster.project).write(None)
-
     def follow_passwords(self, cluster: Cluster) -> None:
         from haop.adoption import passwords
 

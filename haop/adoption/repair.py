@@ -20,6 +20,7 @@ from haop.application import (
 )
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.application.records import HOSTS_OVERRIDE
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import Refused
@@ -171,5 +172,5 @@ def _outage(project: Project, container: OldContainer | None) -> str | None:
 
 def _save(repair: Repair, project: Project, lines: Override) -> AdoptionRecord:
     if project.spec.hosts:
-        override_record.hosts_record(project).write(lines)
+        HOSTS_OVERRIDE.write(project, lines)
     return replace(repair.record, override=lines).save(repair.root)

@@ -8,26 +8,20 @@ from dataclasses import replace
 
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.application.records import HOSTS_OVERRIDE
 from haop.project import Project
-from haop.project.record_file import RecordFile
-
-
-def hosts_record(project: Project) -> RecordFile[Override]:
-    return RecordFile(
-        project.state / "service.json", Override, "delete it; then in the application's folder: haop join"
-    )
 
 
 def override_of(project: Project) -> Override | None:
     """Return the override by which the application on this machine uses the cluster; None without an application."""
     if project.spec.hosts:
-        return hosts_record(project).read() if project.spec.application.service else None
+        return HOSTS_OVERRIDE.read(project) if project.spec.application.service else None
     return state.override if (state := AdoptionRecord.read(project.root)) else None
 
 
 def save(project: Project, override: Override) -> None:
     """Store the cluster's override, which `override_of` then returns. No Compose file changes."""
     if project.spec.hosts:
-        hosts_record(project).write(override)
+        HOSTS_OVERRIDE.write(project, override)
     elif state := AdoptionRecord.read(project.root):
         replace(state, override=override).save(project.root)

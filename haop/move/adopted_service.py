@@ -3,6 +3,7 @@
 from functools import partial
 
 from haop.application import override_file, override_record, override_refresh, relocation, trial_container
+from haop.application.records import HOSTS_OVERRIDE
 from haop.cluster import Cluster
 from haop.endpoint import rehearsal, running
 from haop.errors import Refused
@@ -46,6 +47,6 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     if not ((override := override_record.override_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
     planned = override_refresh.leading_to(new.project, override)
-    override_record.hosts_record(new.project).write(planned)
+    HOSTS_OVERRIDE.write(new.project, planned)
     run = partial(trial_container.start, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
     rehearsal.run(new, Endpoint(override.service, override.port), run, progress)
