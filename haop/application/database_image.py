@@ -1,18 +1,14 @@
 """The image of an adopted service. Its psql and pg_dump must fit the nodes."""
 
-import json
 import tempfile
-from contextlib import suppress
 from pathlib import Path
 
 from haop.application import compose_project, override_file, without_override
 from haop.application.override import Override
+from haop.application.records import DECLARED_IMAGE, DeclaredImage
 from haop.docker.registry import tag_of
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.project import Project, applied, locks
-from haop.system import state_file
-
-_CACHE = "service-image.json"
 
 
 def for_override(spec: ClusterSpec, declared: str | None) -> str | None:
@@ -34,14 +30,13 @@ def declared(own_project: Project, override: Override) -> str | None:
     Raises:
         HaopError: Compose cannot read the files.
     """
-    project, cache = override.project, own_project.state / _CACHE
+    project = override.project
     paths = (*override_file.compose_files(override), *(project.env_files or [f"{project.folder}/.env"]))
     version = applied.digest({path: Path(path).read_bytes() for path in paths if Path(path).is_file()})
-    with suppress(OSError, ValueError, KeyError):
-        if (known := json.loads(cache.read_bytes()))["files"] == version:
-            return str(known["image"]) if known["image"] else None
+    if (known := DECLARED_IMAGE.read_if_intact(own_project)) and known.files == version:
+        return known.image
     with tempfile.TemporaryDirectory() as private:
         image = compose_project.image_of(without_override.service(override, Path(private)))
     if locks.COMMAND.command(own_project):
-        state_file.replace(cache, json.dumps({"files": version, "image": image}), durable=False)
+        DECLARED_IMAGE.write(own_project, DeclaredImage(version, image))
     return image

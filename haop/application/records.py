@@ -1,5 +1,7 @@
 """What haop stores about the application, besides `adopt.json`."""
 
+from dataclasses import dataclass
+
 from haop.application.override import Override
 from haop.state.record import Deleted, Location, Record
 
@@ -12,4 +14,19 @@ HOSTS_OVERRIDE = Record(
     repair="delete it; then in the application's folder: haop join",
     reserved=True,
     indented=True,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredImage:
+    files: str  # a digest of the Compose files and their variables
+    image: str | None  # None: Compose builds it
+
+
+DECLARED_IMAGE = Record(
+    "service-image.json",
+    DeclaredImage,
+    about="A cache of the image that the application's own files declare for the adopted service.",
+    location=Location.PROJECT,
+    durable=False,
 )
