@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from haop.application.override import Override
-from haop.state.record import Deleted, Location, Record
+from haop.state.record import Deleted, Entry, Location, Record
 
 HOSTS_OVERRIDE = Record(
     "service.json",
@@ -28,5 +28,26 @@ DECLARED_IMAGE = Record(
     DeclaredImage,
     about="A cache of the image that the application's own files declare for the adopted service.",
     location=Location.PROJECT,
+    durable=False,
+)
+TRIAL_OVERRIDE = Entry(
+    "rehearsal.yaml",
+    about="An override, while a second container tries it.",
+    location=Location.PROJECT,
+    secret=True,
+    durable=False,
+)
+TRIAL_CONFIGURATION = Entry(
+    "secrets/rehearsal.json",
+    about="The Compose file of the container that tries an override.",
+    location=Location.PROJECT,
+    secret=True,
+    durable=False,
+)
+FILE_WITHOUT_OVERRIDE = Entry(
+    "secrets/*.yaml",
+    about="A Compose file of the application without the override, while a command reads it.",
+    location=Location.PROJECT,
+    secret=True,
     durable=False,
 )

@@ -8,6 +8,7 @@ from pathlib import Path
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.application.records import TRIAL_CONFIGURATION, TRIAL_OVERRIDE
 
 # A second container of the service cannot have these.
 _UNIQUE = ("ports", "container_name", "mac_address", "depends_on", "links", "post_start", "pre_stop")
@@ -15,7 +16,7 @@ _UNIQUE = ("ports", "container_name", "mac_address", "depends_on", "links", "pos
 
 def start(override: Override, container: str, private: Path, variables: Mapping[str, str] | None = None) -> None:
     """Start a container of the service as it is with the override, under another name, while the old one runs."""
-    lines, merged = private / "rehearsal.yaml", private / "secrets" / "rehearsal.json"
+    lines, merged = TRIAL_OVERRIDE.path(private), TRIAL_CONFIGURATION.path(private)
     with compose_project.private_file(lines, override.text):
         found = compose_project.configuration(
             _with_files(override, [*compose_project.existing_files(override.project), str(lines)]), override.service

@@ -12,6 +12,7 @@ from haop.application import compose_project, declared, override_file
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import DeclaredProject
 from haop.application.override import Override
+from haop.application.records import FILE_WITHOUT_OVERRIDE
 
 
 def service(override: Override, private: Path) -> Mapping[str, Any]:
@@ -35,7 +36,7 @@ def declarations(override: Override) -> DeclaredProject:
 @contextmanager
 def user_project(override: Override, private: Path) -> Iterator[ComposeProject]:
     """Yield a Compose project whose files lack the override. One of them is a temporary file below `private`."""
-    file, own = Path(override.file), private / "secrets" / f"{os.getpid()}.yaml"
+    file, own = Path(override.file), FILE_WITHOUT_OVERRIDE.named(str(os.getpid())).path(private)
     text = override_file.user_text(file)
     files = [str(own) if each == override.file else each for each in override_file.compose_files(override)]
     with compose_project.private_file(own, text.decode() if text.strip() else "services: {}"):
