@@ -9,12 +9,12 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.errors import Refused
 from haop.model.named_folder import folder_in
 from haop.operations.init import name_from
-from haop.project import CONFIG, ENV, STATE, applied
-from haop.project.records import ADOPTION
+from haop.project import CONFIG, ENV, applied
 from haop.runtimes.compose import applied_volume
+from haop.state.core.configuration import ADOPTION
 from haop.system.tolerance import tolerated
 
-_RECORD = f"{STATE}/{ADOPTION}"
+_RECORD = ADOPTION.in_project
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

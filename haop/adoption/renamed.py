@@ -11,7 +11,8 @@ from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import only_up
 from haop.operations.apply import saved
-from haop.project import CONFIG, STATE, Edit, guard_hold
+from haop.project import CONFIG, Edit, guard_hold
+from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 from haop.system.progress import Progress
 
 
@@ -78,4 +79,4 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
 
 
 def _backup_path(lines: Override, root: Path) -> str | None:
-    return lines.copy and str(root / STATE / Path(lines.copy).name)
+    return lines.copy and str(root / ORIGINAL_COMPOSE_FILE.named(Path(lines.copy).stem).in_project)

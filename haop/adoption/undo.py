@@ -26,8 +26,10 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
-from haop.project import CONFIG, ENV, STATE, applied, guard_hold, pairing
+from haop.project import CONFIG, ENV, applied, guard_hold, pairing
 from haop.project.audit import audited
+from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE, TLS_FOLDER
+from haop.state.core.passwords import SECRETS_FOLDER
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
@@ -124,7 +126,7 @@ def kept_data(cluster: Cluster, state: AdoptionRecord) -> str | None:
 
 def password_files(root: Path, spec: ClusterSpec) -> list[Path]:
     """The files and folders of the project that have passwords or keys."""
-    patterns = [ENV, f"{STATE}/secrets", f"{STATE}/tls", f"{STATE}/*.before-haop"]
+    patterns = [ENV, SECRETS_FOLDER.in_project, TLS_FOLDER.in_project, ORIGINAL_COMPOSE_FILE.in_project]
     if rules.shown_settings(spec) != spec.parameters:
         patterns.append(f"{CONFIG}*")
     return [path for pattern in patterns for path in sorted(root.glob(pattern))]

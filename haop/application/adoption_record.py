@@ -13,11 +13,9 @@ from haop.errors import Refused
 from haop.model.config.sections import layout
 from haop.model.hint import Hint
 from haop.model.versions import POSTGRES_VERSIONS
-from haop.project import STATE, records, records_of
-from haop.project.record_file import RecordFile
+from haop.project.identity import folders_of
+from haop.state.core.configuration import ADOPTION
 from haop.state.record import converted
-
-_WITHOUT_IT = "delete it, and write it again from the cluster: haop join"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +99,7 @@ class AdoptionRecord:
     @classmethod
     def read(cls, folder: Path) -> Self | None:
         """The record of a project; None if the project was not adopted. Raises `Damaged`."""
-        return RecordFile(path(folder), cls, _WITHOUT_IT).read()
+        return ADOPTION.typed(cls).read(folders_of(folder))
 
     @classmethod
     def parse(cls, text: str | None) -> Self | None:
@@ -111,7 +109,7 @@ class AdoptionRecord:
     def save(self, folder: Path, **steps: bool) -> Self:
         """Write the record with these steps set, and return it."""
         changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
-        RecordFile(path(folder), AdoptionRecord, mirror=folder / STATE / records.ADOPTION).write(changed)
+        ADOPTION.typed(AdoptionRecord).write(folders_of(folder), changed)
         return changed
 
     @property
@@ -152,4 +150,4 @@ class AdoptionRecord:
 
 def path(folder: Path) -> Path:
     """The path of the record of a project's cluster."""
-    return records.path(folder / STATE, records_of(folder), records.ADOPTION)
+    return ADOPTION.path(folders_of(folder))

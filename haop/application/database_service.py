@@ -19,9 +19,8 @@ from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import CommandFailed
 from haop.model.service import State
 from haop.operations import render
-from haop.project import STATE, claims, identity
-from haop.project.records import ADOPTION
-from haop.system import state_file
+from haop.project import claims, identity
+from haop.state.core.configuration import ADOPTION
 from haop.system.progress import Progress
 
 
@@ -90,10 +89,10 @@ def restore_files(cluster: Cluster, progress: Progress) -> None:
     if not identity.is_peer(project.records, identity.id_in(project.root)):
         return
     render.write_stack(cluster, progress)
-    if not (path := project.records / ADOPTION).exists():  # 0.3.0 kept it only in the folder, and in the applied copy
-        if not (content := cluster.runtime.applied_files().get(f"{STATE}/{ADOPTION}")):
+    if not ADOPTION.exists(project.records):  # 0.3.0 kept it only in the folder, and in the applied copy
+        if not (content := cluster.runtime.applied_files().get(ADOPTION.in_project)):
             return
-        state_file.replace(path, content)
+        ADOPTION.typed(bytes).write(project.records, content)
     if (state := AdoptionRecord.read(project.root)) and state.override and override_file.is_written(state.override):
         override_file.write(state.override)
 

@@ -15,7 +15,7 @@ from haop.application.markers import LINES
 from haop.application.override import Override
 from haop.errors import HaopError
 from haop.model.named_folder import folder_in
-from haop.project import STATE
+from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 from haop.system import state_file
 
 
@@ -95,7 +95,7 @@ def backup_path(file: str, root: Path) -> str:
 
     It is not next to the original: the file may contain passwords, and git would not ignore the backup's name.
     """
-    return str(root / STATE / f"{Path(file).name}.before-haop")
+    return str(root / ORIGINAL_COMPOSE_FILE.named(Path(file).name).in_project)
 
 
 def named_folder(override: Override) -> Path | None:

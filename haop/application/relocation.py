@@ -11,7 +11,8 @@ from haop.application import compose_project, override_file, override_text
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.errors import HaopError, Refused
-from haop.project import CONFIG, STATE, toml_text
+from haop.project import CONFIG, toml_text
+from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 
 
 def has_moved(override: Override, root: Path) -> bool:
@@ -95,7 +96,7 @@ def with_paths_in(folder: Path, there: Override, project_folder: str) -> Overrid
     )
     saved = None
     if there.copy:
-        saved = str(folder / project_folder / STATE / Path(there.copy).name)
+        saved = str(folder / project_folder / ORIGINAL_COMPOSE_FILE.named(Path(there.copy).stem).in_project)
     return replace(there, project=project, file=here(there.file), copy=saved)
 
 

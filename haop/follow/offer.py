@@ -27,12 +27,12 @@ from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
 from haop.postgres import replication
-from haop.project import CONFIG, ENV, STATE, Edit, applied, pairing, toml_text, unfinished
+from haop.project import CONFIG, ENV, Edit, applied, pairing, toml_text, unfinished
 from haop.project.audit import audited
 from haop.project.pairing import Pairing, Stage
-from haop.project.records import ADOPTION
 from haop.project.running_services import Image
 from haop.runtimes.local.processes import port_holder
+from haop.state.core.configuration import ADOPTION, ORIGINAL_COMPOSE_FILE
 from haop.system.progress import Progress
 
 _FILES = (
@@ -41,8 +41,8 @@ _FILES = (
     f"{ENV}.example",
     ".gitignore",
     f"{applied.TLS}/ca.*",
-    f"{STATE}/adopt.json",
-    f"{STATE}/*.before-haop",
+    ADOPTION.in_project,
+    ORIGINAL_COMPOSE_FILE.in_project,
 )
 _LIMIT = "SELECT current_setting('max_slot_wal_keep_size')"
 
@@ -205,7 +205,7 @@ def _client() -> str | None:
 def _files(cluster: Cluster) -> dict[str, str]:
     """As they are applied: the folder may have other passwords than the data."""
     files = dict(cluster.runtime.applied_files())
-    if (adoption := cluster.project.record_path(ADOPTION)).exists():
-        files[f"{STATE}/{ADOPTION}"] = adoption.read_bytes()
+    if (adoption := ADOPTION.path(cluster.project)).exists():
+        files[ADOPTION.in_project] = adoption.read_bytes()
     names = [name for name in files if any(map(Path(name).match, _FILES))]
     return {name: files[name].decode(errors="surrogateescape") for name in names}

@@ -53,6 +53,8 @@ from haop.project.audit import audited
 from haop.project.pairing import Pairing, Stage
 from haop.project.records import is_new_home
 from haop.runtimes.compose import applied_volume, bundle, preflight
+from haop.state.core.configuration import ADOPTION
+from haop.state.core.runtimes import NODE_FOLDERS
 from haop.state.record import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -97,7 +99,7 @@ def plan(url: str, start: Path, port: int | None, wish: SyncOptions, progress: P
         message = f"this machine has the architecture {ours}, but the data of {remote.host} are of {offer.architecture}"
         raise Refused(message, hint="choose a machine with the same architecture")
     spec, source = files.specification(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
-    original = AdoptionRecord.parse(offer.files.get(f"{STATE}/adopt.json"))
+    original = AdoptionRecord.parse(offer.files.get(ADOPTION.in_project))
     root = _folder(start.resolve(), spec, original)
     location.require_trusted_place(root)
     if _is_new(root, offer, spec):
@@ -170,7 +172,7 @@ def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, st
 def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: SyncOptions) -> Plan:
     spec, original = (
         files.specification(offer.files[CONFIG]),
-        AdoptionRecord.parse(offer.files.get(f"{STATE}/adopt.json")),
+        AdoptionRecord.parse(offer.files.get(ADOPTION.in_project)),
     )
     name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
     if name in applied_volume.clusters():
@@ -256,7 +258,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
         if (
             name == spec.name
             and (is_elsewhere or name not in applied_volume.clusters())
-            and not (root / STATE / "local").exists()
+            and not (root / NODE_FOLDERS.in_project).exists()
         ):
             return True
         if not own and _has_only_standbys(Cluster.of(load(root))):  # a follower whose record was damaged

@@ -15,7 +15,15 @@ from typing import TypeAlias
 
 from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, project_folder, records
 from haop.state import declarations
-from haop.state.core.configuration import PLACEMENT, PRIVATE_KEY, STAGED_CONFIGURATION, STAGED_ENV, TLS_FOLDER
+from haop.state.core.configuration import (
+    ADOPTION,
+    ORIGINAL_COMPOSE_FILE,
+    PLACEMENT,
+    PRIVATE_KEY,
+    STAGED_CONFIGURATION,
+    STAGED_ENV,
+    TLS_FOLDER,
+)
 from haop.state.record import Deleted
 from haop.system import package, state_file
 from haop.system.files import sync_folder
@@ -26,7 +34,7 @@ TLS = TLS_FOLDER.in_project
 PACKAGE = "package-digest"
 _AUTHORITY_KEY = PRIVATE_KEY.named("ca").in_project
 # Needed by no service, but by `haop join`.
-_KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", f"{STATE}/adopt.json", f"{STATE}/*.before-haop", _AUTHORITY_KEY)
+_KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", ADOPTION.in_project, ORIGINAL_COMPOSE_FILE.in_project, _AUTHORITY_KEY)
 
 
 def stage(project: Project, read_applied: Callable[[], Files]) -> None:
@@ -37,8 +45,8 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
         files |= {name: previous[name] for name in previous.keys() - for_guard(previous).keys()}
         if not (project.authority / "ca.crt").exists():
             restore(project.root, previous, only=TLS)
-    if (adoption := project.record_path(records.ADOPTION)).exists():
-        files[f"{STATE}/{records.ADOPTION}"] = adoption.read_bytes()
+    if (adoption := ADOPTION.path(project)).exists():
+        files[ADOPTION.in_project] = adoption.read_bytes()
     files |= {f"{TLS}/{path.name}": path.read_bytes() for each in ("*.crt", "*.key") for path in project.tls.glob(each)}
     files |= {name: project.text(name).encode() for name in (CONFIG, ENV)}
     files[PLACEMENT.name] = PLACEMENT.encode(project.placement)

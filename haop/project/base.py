@@ -102,10 +102,6 @@ class Project:
         """The folder of what commands share with the guard: locks, the audit trail, drills, the applied copy."""
         return identity.records_in(self.root, self.home)
 
-    def record_path(self, name: str) -> Path:
-        """The path of a record that an earlier release, or `haop render`, may have left in `.haop`."""
-        return records.path(self.state, self.records, name)
-
     @property
     def is_home_closed(self) -> bool:
         """Whether this user may not look for the home, and so would neither see the guard's records nor change them."""

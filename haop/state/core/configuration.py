@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from haop.model.hint import Hint
 from haop.state.record import Deleted, Entry, Kind, Location, Record
@@ -124,4 +125,22 @@ CLUSTER_NAME = Record(
     about="The name of the cluster to which the state directory belongs.",
     deleted=Deleted.WITH_CONFIGURATION,
     moved=False,
+)
+# The core copies these two into the applied configuration; `haop.application.adoption_record` knows the content.
+ADOPTION = Record(
+    "adopt.json",
+    dict[str, Any],
+    about="Which container and volume the cluster has adopted, and how far the adoption has come.",
+    location=Location.BOTH,
+    deleted=Deleted.BY_USER,
+    repair="delete it, and write it again from the cluster: haop join",
+    reserved=True,
+    indented=True,
+)
+ORIGINAL_COMPOSE_FILE = Entry(
+    "*.before-haop",
+    about="A Compose file as it was before haop appended its override.",
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
 )
