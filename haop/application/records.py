@@ -1,6 +1,7 @@
 """What haop stores about the application, besides `adopt.json`."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from haop.application.override import Override
 from haop.state.record import Deleted, Entry, Location, Record
@@ -50,4 +51,22 @@ FILE_WITHOUT_OVERRIDE = Entry(
     location=Location.PROJECT,
     secret=True,
     durable=False,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Stopped:
+    """What a hand-over has changed in the application's containers, by their IDs."""
+
+    services: Mapping[str, str] = field(default_factory=dict)  # that start again unless the hand-over is completed
+    policies: Mapping[str, str] = field(default_factory=dict)  # that return when this machine takes the writes
+
+
+STOPPED_APPLICATION = Record(
+    "application-stopped.json",
+    Stopped,
+    about="The application's containers that a hand-over has stopped, and their original restart policies.",
+    repair="delete it; when this machine takes the writes: docker compose up --detach --force-recreate",
+    reserved=True,
+    indented=True,
 )

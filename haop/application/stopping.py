@@ -3,35 +3,22 @@
 The adopted service keeps running: with `stop_with_stack` the nodes would stop with it. Each change is recorded first.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 from haop.application.override_record import override_of
+from haop.application.records import STOPPED_APPLICATION, Stopped
 from haop.docker import other_project
 from haop.docker.other_project import Container, OtherProject, stop_order
 from haop.errors import DeadlineExceeded, Refused
 from haop.project import Project
-from haop.project.record_file import RecordFile
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _STARTS_AT_BOOT = ("always", "on-failure")  # also after `docker stop`
 _HEALTH_SECONDS = 60.0
-
-
-@dataclass(frozen=True, slots=True)
-class Stopped:
-    """By the IDs of containers."""
-
-    services: Mapping[str, str] = field(default_factory=dict)  # that start again unless the hand-over is completed
-    policies: Mapping[str, str] = field(default_factory=dict)  # that return when this machine takes the writes
-
-
-def record(project: Project) -> RecordFile[Stopped]:
-    hint = "delete it; when this machine takes the writes: docker compose up --detach --force-recreate"
-    return RecordFile(project.records / "application-stopped.json", Stopped, hint)
 
 
 def stopped_services(project: Project) -> list[str]:
@@ -49,7 +36,7 @@ def stop(project: Project) -> None:
     with _opened(project) as (docker, containers):
         before = _read(project)
         running = {each.id: each.service for each in containers if each.runs and not each.is_one_off}
-        record(project).write(replace(before, services={**before.services, **running}))
+        STOPPED_APPLICATION.write(project, replace(before, services={**before.services, **running}))
         _disable_restarts(project, docker, containers)
         for group in stop_order(containers):
             with ThreadPoolExecutor(len(group), thread_name_prefix="stop") as pool:
@@ -59,14 +46,14 @@ def stop(project: Project) -> None:
 def retire(project: Project) -> None:
     """Once the other machine takes the writes: neither the guard nor a boot starts the application here."""
     if (found := _read(project)).services:
-        record(project).write(replace(found, services={}))
+        STOPPED_APPLICATION.write(project, replace(found, services={}))
     with _opened(project) as (docker, containers):
         _disable_restarts(project, docker, containers)
 
 
 def undo(project: Project, *, starts: bool) -> None:
     """Give the restart policies back; with `starts`, start what was stopped. What does not start stays recorded."""
-    if not (found := record(project).read()):
+    if not (found := STOPPED_APPLICATION.read(project)):
         return
     with _opened(project) as (docker, containers):
         for each in containers:
@@ -80,11 +67,11 @@ def undo(project: Project, *, starts: bool) -> None:
                 with tolerated(f"{each.service} was stopped for a hand-over, and does not run again"):
                     docker.start(each)
                     del left[each.id]
-    record(project).write(Stopped(left) if left else None)
+    STOPPED_APPLICATION.write(project, Stopped(left) if left else None)
 
 
 def _read(project: Project) -> Stopped:
-    return record(project).read() or Stopped()
+    return STOPPED_APPLICATION.read(project) or Stopped()
 
 
 @contextmanager
@@ -98,7 +85,9 @@ def _opened(project: Project) -> Iterator[tuple[OtherProject, list[Container]]]:
 def _disable_restarts(project: Project, docker: OtherProject, containers: Sequence[Container]) -> None:
     if due := [each for each in containers if each.restart.startswith(_STARTS_AT_BOOT)]:
         before = _read(project)
-        record(project).write(replace(before, policies={**before.policies, **{each.id: each.restart for each in due}}))
+        STOPPED_APPLICATION.write(
+            project, replace(before, policies={**before.policies, **{each.id: each.restart for each in due}})
+        )
         for each in due:
             docker.set_restart(each, "no")
 

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from haop.application import services, stopping
+from haop.application.records import STOPPED_APPLICATION
 from haop.docker import other_project
 from haop.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
@@ -91,7 +92,7 @@ def test_dependants_stop_first_and_start_last(project, docker):
     assert [each.restart for each in docker.containers()] == ["always", "no", "no", "unless-stopped", "no"]
     stopping.undo(project, starts=True)
     assert docker.calls == ["proxy", "web", "cache", "cache", "web", "proxy"]
-    assert (docker.containers(), stopping.record(project).read()) == (STACK, None)
+    assert (docker.containers(), STOPPED_APPLICATION.read(project)) == (STACK, None)
 
 
 def test_containers_that_need_each_other_stop_together():
@@ -127,7 +128,7 @@ def test_application_returns_when_the_follower_stops_asking(project, docker):
             held.require_unbroken()
         clock.time += lease.SECONDS
         held.tend(Stage.SOURCE)
-        eventually(lambda: not stopping.record(project).read())
+        eventually(lambda: not STOPPED_APPLICATION.read(project))
         assert docker.containers() == STACK
         with pytest.raises(Refused, match="has started its application again"):
             held.require_unbroken()
