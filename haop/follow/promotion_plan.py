@@ -14,8 +14,9 @@ from haop.errors import ConnectionFailed, Refused
 from haop.file_sync import containers, synced_mounts
 from haop.file_sync.findings import differences
 from haop.follow import findings, follower, last_commit
-from haop.follow.application import coverage, reporting, service_images, starting
+from haop.follow.application import coverage, reporting, service_images
 from haop.follow.findings import ACCEPT_LOSS
+from haop.follow.records import CONSENT_TO_START
 from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint, State
@@ -137,7 +138,7 @@ def with_application(project: Project, chosen: Plan, *, start: bool | None, is_a
         is_agreed = is_asked or bool(services)  # haop has stopped them
     elif chosen.way is Way.RESUME:
         is_agreed, term = False, own.term
-        if (earlier := starting.consent(project).read()) and earlier.term == term:
+        if (earlier := CONSENT_TO_START.read(project)) and earlier.term == term:
             is_agreed, services = True, earlier.services
     chosen = replace(
         chosen, services=services, next_term=term, starts_application=is_agreed if start is None else start

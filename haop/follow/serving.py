@@ -13,6 +13,7 @@ from haop.file_sync import containers, synced_mounts
 from haop.follow.application import readiness, starting
 from haop.follow.application.service_images import summary, way_out
 from haop.follow.promotion_plan import Plan, Way
+from haop.follow.records import CONSENT_TO_START, Consent
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
@@ -42,9 +43,9 @@ class Serving:
 
     def record_consent(self) -> None:
         chosen = self._chosen
-        consent = starting.Consent(chosen.next_term, chosen.services or ())
+        consent = Consent(chosen.next_term, chosen.services or ())
         with tolerated("after an interruption, the application needs --start-application", OSError):
-            starting.consent(self._project).write(consent if chosen.starts_application else None)
+            CONSENT_TO_START.write(self._project, consent if chosen.starts_application else None)
 
     def renew_service(self, cluster: Cluster) -> None:
         """On a former source the adopted service may be older than the Compose files, and lack a network or a name.
@@ -105,7 +106,7 @@ class Serving:
             return
         try:
             self._application.services.require_running(self._operator)
-            starting.consent(self._project).write(None)
+            CONSENT_TO_START.write(self._project, None)
         except HaopError as error:
             self._fail(error)
 
@@ -176,13 +177,13 @@ class Serving:
 def complete(cluster: Cluster, progress: Progress) -> None:
     """For `haop up`, which completes an interrupted promotion: start the application, if that was agreed."""
     project = cluster.project
-    own, consent = pairing.read(project.records), starting.consent(project).read()
+    own, consent = pairing.read(project.records), CONSENT_TO_START.read(project)
     if own and consent and consent.term == own.term:
         with tolerated("the application was not started"):
             containers.reconcile(cluster)
             database_service.start(cluster, progress)
             starting.Application(project, consent.services).start(None, progress)
-            starting.consent(project).write(None)
+            CONSENT_TO_START.write(project, None)
     elif own and override_of(project):
         starting.Application(project, ()).record_stale()
 

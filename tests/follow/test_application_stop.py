@@ -14,8 +14,9 @@ from haop.docker import other_project
 from haop.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan
-from haop.follow.application import lease, starting
+from haop.follow.application import lease
 from haop.follow.promotion_plan import Plan, Way
+from haop.follow.records import CONSENT_TO_START, Consent
 from haop.project import pairing
 from haop.project.pairing import Pairing, Stage
 from haop.system.waiting import wait_until
@@ -158,9 +159,9 @@ def test_person_or_flag_agrees_to_the_start(project, way):
 
 
 def test_consent_counts_only_for_its_own_promotion(project):
-    starting.consent(project).write(starting.Consent(2, ("web",)))
+    CONSENT_TO_START.write(project, Consent(2, ("web",)))
     assert not planned(project, Way.RESUME, is_asked=True).starts_application
-    starting.consent(project).write(starting.Consent(4, ("web",)))
+    CONSENT_TO_START.write(project, Consent(4, ("web",)))
     resumed = planned(project, Way.RESUME)
     assert (resumed.starts_application, resumed.services) == (True, ("web",))
 

@@ -3,7 +3,6 @@
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from functools import cached_property
 
 from haop.application.services import Services
@@ -13,23 +12,10 @@ from haop.file_sync import synced_mounts
 from haop.follow.application import stale_services
 from haop.follow.application.service_images import ServiceImages, SourceImage
 from haop.project import Project
-from haop.project.record_file import RecordFile
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class Consent:
-    """It outlasts an interrupted promotion."""
-
-    term: int  # of that promotion
-    services: tuple[str, ...]
-
-
-def consent(project: Project) -> RecordFile[Consent]:
-    return RecordFile(project.records / "application-to-start.json", Consent, "delete it, then: haop promote")
 
 
 class Application:
