@@ -1,5 +1,6 @@
 """What only the second machine's code stores; `haop.state.core.pairing` has the records that the core decides on."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from haop.state.record import Deleted, Record
@@ -19,6 +20,30 @@ CONSENT_TO_START = Record(
     about="The application's services that a promotion has yet to start.",
     deleted=Deleted.WITH_DATA,
     repair="delete it, then: haop promote",
+    reserved=True,
+    indented=True,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class StaleService:
+    image: str
+    fingerprint: str | None  # any other image that the service gets later is the operator's choice
+    is_rebuilt: bool
+    wanted: str  # the digest or ID of the source's image
+
+
+@dataclass(frozen=True, slots=True)
+class StaleServices:
+    term: int
+    services: Mapping[str, StaleService]
+
+
+STALE_SERVICES = Record(
+    "link/stale_services.json",
+    StaleServices,
+    about="The services that a promotion has left with another image than the former source ran.",
+    deleted=Deleted.WITH_PAIRING,
     reserved=True,
     indented=True,
 )

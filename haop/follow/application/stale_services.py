@@ -1,7 +1,6 @@
 """The services that a promotion has left with another image than the former source ran."""
 
 from collections.abc import Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from haop.application import data_mounts, images
 from haop.application.declared import Site
@@ -9,25 +8,11 @@ from haop.application.override_record import override_of
 from haop.docker import other_project
 from haop.docker.containers import Containers
 from haop.follow.application.service_images import SourceImage
+from haop.follow.records import STALE_SERVICES, StaleService, StaleServices
 from haop.model.finding import Finding, Severity
 from haop.project import Project, pairing
 from haop.project.audit import record as audit
 from haop.project.pairing import Pairing
-from haop.project.record_file import RecordFile
-
-
-@dataclass(frozen=True, slots=True)
-class _Service:
-    image: str
-    fingerprint: str | None  # any other image that the service gets later is the operator's choice
-    is_rebuilt: bool
-    wanted: str  # the digest or ID of the source's image
-
-
-@dataclass(frozen=True, slots=True)
-class _Stale:
-    term: int
-    services: Mapping[str, _Service]
 
 
 def unsettled(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:
@@ -45,7 +30,7 @@ def record(project: Project, needed: Sequence[SourceImage], rebuilt: Container[S
     for each in needed:
         for service in each.services:
             if (present := _fingerprint(project, docker, service, each.name)) != each.image.fingerprint:
-                found[service] = _Service(
+                found[service] = StaleService(
                     each.name, present, each in rebuilt, (*each.image.published, each.image.id)[0]
                 )
     if needed:
@@ -75,7 +60,7 @@ def acknowledge(project: Project) -> list[str]:
     return [lost]
 
 
-def _remaining(project: Project, docker: Containers) -> dict[str, _Service]:
+def _remaining(project: Project, docker: Containers) -> dict[str, StaleService]:
     services = sorted(found.services.items()) if (found := _read(project)) else ()
     return {
         name: each
@@ -84,17 +69,17 @@ def _remaining(project: Project, docker: Containers) -> dict[str, _Service]:
     }
 
 
-def _read(project: Project) -> _Stale | None:
+def _read(project: Project) -> StaleServices | None:
     """The record of the promotion that has made this machine the source."""
-    found = _file(project).read_if_intact()
+    found = STALE_SERVICES.read_if_intact(project)
     own = pairing.read(project.records) if found else None
     return found if found and own and found.term == own.term else None
 
 
-def _write(project: Project, services: Mapping[str, _Service]) -> None:
+def _write(project: Project, services: Mapping[str, StaleService]) -> None:
     own = pairing.read(project.records)
     assert own
-    _file(project).write(_Stale(own.term, services))
+    STALE_SERVICES.write(project, StaleServices(own.term, services))
 
 
 def _fingerprint(project: Project, docker: Containers, service: str, name: str) -> str | None:
@@ -105,7 +90,3 @@ def _fingerprint(project: Project, docker: Containers, service: str, name: str) 
         docker, *(each["ImageID"] for each in containers if each["Labels"][data_mounts.SERVICE] == service), name
     )
     return image.fingerprint if image else None
-
-
-def _file(project: Project) -> RecordFile[_Stale]:
-    return RecordFile(project.records / pairing.FOLDER / "stale_services.json", _Stale)
