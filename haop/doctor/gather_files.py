@@ -14,7 +14,7 @@ from haop.backup.config import archives
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
-from haop.file_sync.synced_mounts import SyncedMounts
+from haop.file_sync.records import SyncedMounts
 from haop.follow.application import coverage
 from haop.model.finding import Gap
 from haop.peer.settings import link_of

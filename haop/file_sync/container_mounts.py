@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 from haop.application.mount_names import excluded_in, is_excluded
 from haop.backup.config import archives
 from haop.file_sync.protocol import ContainerMount
-from haop.file_sync.synced_mounts import SyncedMounts
+from haop.file_sync.records import SyncedMounts
 from haop.peer.settings import link_of
 from haop.project import Project
 

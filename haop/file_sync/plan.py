@@ -18,9 +18,10 @@ from haop.application.override import Override
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.file_sync import disk_space, private_parents, recording
 from haop.file_sync.findings import listed
+from haop.file_sync.records import SyncedMounts
 from haop.file_sync.sizes import Size, nearest_visible
 from haop.file_sync.survey import Survey
-from haop.file_sync.synced_mounts import KEPT_DAYS, SyncedMounts
+from haop.file_sync.synced_mounts import KEPT_DAYS
 from haop.model.text import size
 
 _EXCLUDED, _NEW = "excluded", "new; to add it: haop follow --files"

@@ -7,8 +7,8 @@ from haop.application.data_mounts import is_private
 from haop.application.mount_limits import is_below
 from haop.docker import file_workers
 from haop.docker.containers import Containers
+from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
-from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
 
 
 def create(survey: Survey, record: SyncedMounts, image: str) -> None:

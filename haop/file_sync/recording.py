@@ -9,9 +9,9 @@ from haop.application.declared import DeclaredMount, Site
 from haop.application.mount_limits import MountLimits
 from haop.application.relocation import moved_path
 from haop.errors import Refused
-from haop.file_sync import survey, synced_mounts
+from haop.file_sync import survey
+from haop.file_sync.records import SYNCED_MOUNTS, SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
-from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
 from haop.project import Project
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
@@ -67,8 +67,8 @@ def source_record(
 
 def refresh(project: Project) -> None:
     """It reads no Compose file: on a follower those come from the other machine, which must not move a place."""
-    record, adoption = synced_mounts.record(project.records), survey.completed_adoption(project)
-    if not ((before := record.read()) and adoption and adoption.override):
+    adoption = survey.completed_adoption(project)
+    if not ((before := SYNCED_MOUNTS.read(project)) and adoption and adoption.override):
         return
     limit, name = survey.limits(project.root, project.spec, adoption), adoption.override.project.name
     relocated = (_relocated(each, before.folder, limit.folder, name) for each in before.places)
@@ -77,7 +77,7 @@ def refresh(project: Project) -> None:
     private |= limit.private([each.location for each in allowed])
     after = replace(before, places=allowed, private=tuple(sorted(private)), folder=limit.folder)
     if after != before:
-        record.write(after)
+        SYNCED_MOUNTS.write(project, after)
 
 
 def _relocated(known: SyncedMount, old: str, new: str, project: str) -> SyncedMount:

@@ -13,7 +13,7 @@ from haop.docker import temporary, volumes
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import HaopError
-from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
+from haop.file_sync.records import SyncedMount, SyncedMounts
 
 _BLOCK = 4096
 # For BusyBox too: the nodes' image is the one that both machines have.

@@ -1,60 +1,13 @@
-"""The folders and volumes that are copied. Only `haop follow` writes this record, on both machines.
+"""The folders and volumes that are synced. Only `haop follow` chooses them, on both machines."""
 
-It is not in the link's folder, so the other machine cannot add a place.
-"""
-
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from pathlib import Path
-
+from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts
 from haop.peer.settings import link_of
 from haop.project import Project
-from haop.project.record_file import RecordFile
 
 KEPT_DAYS = 7  # for which the follower keeps a replaced or deleted file
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SyncedMount:
-    """One may lie in another; its files then belong to the inner one."""
-
-    name: str  # the same on both machines: ".", "./uploads", "/srv/media", or a volume's key in the Compose file
-    location: str  # on this machine: an absolute path without symbolic links, or Docker's name of a volume
-    maps_operator: bool = False  # the files of one machine's operator belong to the operator of the other
-    labels: Mapping[str, str] = field(default_factory=dict)  # with which Compose would create the volume
-
-    @property
-    def is_volume(self) -> bool:
-        return not self.location.startswith("/")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SyncedMounts:
-    places: tuple[SyncedMount, ...]
-    user: int  # this machine's operator
-    group: int
-    private: tuple[str, ...]  # paths without symbolic links that are never copied, such as haop's folder
-    folder: str = ""  # of the Compose project; it shows a rename
-    declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
-    # The name of each service's image. The guard reads no Compose file, and a job may have no container.
-    images: Mapping[str, str] = field(default_factory=dict)
-
-    def has(self, name: str, location: str) -> bool:
-        """Whether a mount was chosen before, under this name or as a part of another place."""
-        return any(each.name == name for each in self.places) or self.includes(location)
-
-    def includes(self, location: str) -> bool:
-        """Whether a volume or a folder is copied, as a place or as a part of one."""
-        if any(map(Path(location).is_relative_to, self.private)):
-            return False
-        return any(Path(location).is_relative_to(each.location) for each in self.places)
-
-
-def record(records: Path) -> RecordFile[SyncedMounts]:
-    return RecordFile(records / "places.json", SyncedMounts, "delete it; then on the follower: haop follow --files")
 
 
 def active(project: Project) -> SyncedMounts | None:
     """None unless this cluster takes part in a copy."""
     link = link_of(project.spec)
-    return record(project.records).read() if link and link.files else None
+    return SYNCED_MOUNTS.read(project) if link and link.files else None

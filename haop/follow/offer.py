@@ -14,7 +14,8 @@ from haop.application.images import find as find_image
 from haop.cluster import Cluster
 from haop.docker import engine, images
 from haop.errors import NoPrimary, Refused
-from haop.file_sync import recording, sizes, survey, synced_mounts
+from haop.file_sync import recording, sizes, survey
+from haop.file_sync.records import SYNCED_MOUNTS
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import stored
@@ -173,13 +174,13 @@ def admit(
         own_certificate = channel.own_certificate(project.records)
         own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
         pairing.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
-        synced_mounts.record(project.records).write(record)
+        SYNCED_MOUNTS.write(project, record)
         version = applied.version(project)
         try:
             up.up(linked, progress, declarations=False)
         except Refused:
             if not link and applied.version(project) == version:
-                synced_mounts.record(project.records).write(None)
+                SYNCED_MOUNTS.write(project, None)
                 pairing.forget(project.records)
             raise
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}

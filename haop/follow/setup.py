@@ -15,8 +15,9 @@ from haop.cluster import Cluster, adopted_volume
 from haop.docker import compose, engine, helpers, volumes
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
-from haop.file_sync import containers, synced_mounts
+from haop.file_sync import containers
 from haop.file_sync import plan as file_plan
+from haop.file_sync.records import SYNCED_MOUNTS
 from haop.follow import divergence, files, findings, follower, image_transfer, new_data, stored
 from haop.follow.application import copied_folder
 from haop.follow.application import setup as application
@@ -358,7 +359,7 @@ def _sync_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
 
 
 def _end_file_sync(cluster: Cluster) -> None:
-    synced_mounts.record(cluster.project.records).write(None)
+    SYNCED_MOUNTS.write(cluster.project, None)
     containers.reconcile(cluster)
 
 

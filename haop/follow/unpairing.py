@@ -7,7 +7,8 @@ from functools import partial
 
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.file_sync import containers, synced_mounts
+from haop.file_sync import containers
+from haop.file_sync.records import SYNCED_MOUNTS
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
@@ -74,7 +75,7 @@ def after_deletion(project: Project) -> None:
 
 def _forget(project: Project) -> None:
     config_file.save_edits(replace(project, edits=(_WITHOUT_TABLE,)))
-    synced_mounts.record(project.records).write(None)
+    SYNCED_MOUNTS.write(project, None)
     pairing.forget(project.records)
 
 

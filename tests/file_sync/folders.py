@@ -18,8 +18,8 @@ import pytest
 from haop.file_sync import container_mounts, rsync, sender
 from haop.file_sync.protocol import Inherited, Module, SourceDaemon, SyncTask
 from haop.file_sync.receiver import Receiver
+from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.store import Store
-from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
 from haop.project import file_sync_status
 from haop.system.waiting import wait_until
 from tests import support

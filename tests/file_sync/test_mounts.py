@@ -18,6 +18,7 @@ from haop.application.override import Override
 from haop.application.relocation import with_paths_in
 from haop.errors import HaopError, Refused
 from haop.file_sync import plan, survey
+from haop.file_sync.records import SYNCED_MOUNTS
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import promotion_plan
@@ -233,7 +234,7 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
     found = replace(source[1], places=[each for each in source[1].places if each.mount.name == "fixed"], images=images)
     record = planned(source, tmp_path, exclude=("fixed",)).record
     project, own = Mock(records=tmp_path), Mock(stage=Stage.FOLLOWER, peer="first")
-    coverage.synced_mounts.record(tmp_path).write(record)
+    SYNCED_MOUNTS.write(tmp_path, record)
     monkeypatch.setattr(coverage.synced_mounts, "active", Mock(return_value=record))
     monkeypatch.setattr(survey, "examine", Mock(return_value=found))
     monkeypatch.setattr(coverage, "override_of", Mock(return_value=source[0]))

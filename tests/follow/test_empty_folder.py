@@ -11,8 +11,8 @@ from haop.application.data_mounts import DataMount
 from haop.application.declared import DeclaredMount
 from haop.cluster import Cluster
 from haop.file_sync import containers, private_parents, synced_mounts
+from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
-from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
 from haop.follow.application import readiness
 from haop.project import file_sync_status, find, load
 from haop.system.progress import NO_PROGRESS

@@ -15,7 +15,7 @@ from haop.doctor.examination import judge
 from haop.doctor.facts import ProtectionFacts
 from haop.doctor.gather_files import uncopied
 from haop.doctor.protection import answers
-from haop.file_sync.synced_mounts import SyncedMount, SyncedMounts
+from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
 from tests.unit.test_doctor import container, healthy_facts, spec, status_finding

@@ -11,8 +11,8 @@ from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_sync import survey, synced_mounts
+from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts
 from haop.file_sync.survey import Survey
-from haop.file_sync.synced_mounts import SyncedMounts
 from haop.follow import stored
 from haop.follow.findings import follow_command
 from haop.model.config import reading
@@ -31,7 +31,7 @@ def findings(project: Project, own: Pairing) -> Iterator[Finding]:
     command = f"{follow_command(own)} --files"
     if own.stage is not Stage.FOLLOWER:
         command = f"on {own.peer}: haop follow --files"
-    if not (record := synced_mounts.record(project.records).read()):
+    if not (record := SYNCED_MOUNTS.read(project)):
         message = "[follow] has files = true, but no places are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
     elif own.stage is Stage.SOURCE and (found := survey.examine(project, only_mounts=True)) and not found.problem:

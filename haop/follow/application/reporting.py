@@ -15,7 +15,7 @@ from haop.docker import other_project
 from haop.docker.containers import GUEST, Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
-from haop.file_sync.synced_mounts import SyncedMounts
+from haop.file_sync.records import SyncedMounts
 from haop.follow.application.service_images import ServiceImages, services_of
 from haop.peer import channel
 from haop.peer.settings import link_of

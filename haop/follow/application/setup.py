@@ -13,8 +13,9 @@ from haop.cluster import Cluster
 from haop.docker import helpers
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
-from haop.file_sync import containers, plan, private_parents, sizes, survey, synced_mounts
+from haop.file_sync import containers, plan, private_parents, sizes, survey
 from haop.file_sync.plan import SyncPlan
+from haop.file_sync.records import SYNCED_MOUNTS
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import image_transfer
@@ -132,7 +133,7 @@ def examine(
         survey.limits(root, spec, adoption),
         measure,
         exclude=exclude,
-        earlier=synced_mounts.record(records_of(root)).read() if adoption == AdoptionRecord.read(root) else None,
+        earlier=SYNCED_MOUNTS.read(records_of(root)) if adoption == AdoptionRecord.read(root) else None,
         shares_engine=helpers.is_running(docker, offer.container),
         adds_mounts=adds_mounts,
     )
@@ -153,7 +154,7 @@ def first_sync(cluster: Cluster, chosen: SyncPlan, progress: Progress) -> None:
     assert adoption
     assert adoption.override
     private_parents.create(chosen.survey, chosen.record, node_image(project.spec))
-    synced_mounts.record(project.records).write(chosen.record)
+    SYNCED_MOUNTS.write(project, chosen.record)
     containers.sync_now(cluster, progress)
     if missing := copied_folder.missing_files(adoption.override):
         hint = "if it is a symbolic link, provide the file that it leads to; then: haop follow"
