@@ -7,7 +7,7 @@ import secrets
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
@@ -15,15 +15,15 @@ from haop.docker import file_workers, volumes
 from haop.docker.containers import GUEST, IDENTITY, Containers
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, synced_mounts
-from haop.file_sync.protocol import LAST, REQUEST, STORE, TASK, SyncTask
+from haop.file_sync.protocol import LAST, STORE, TASK, SyncTask
+from haop.file_sync.records import CONTAINER_LOCK, SYNC_REQUEST, TERM_AS_SOURCE, TermAsSource
 from haop.guard.config import image, time_scale
 from haop.model.config.sidecar import LINK
 from haop.peer.settings import RECORDS, link_of
 from haop.project import Project, file_sync_status, pairing
 from haop.project.file_sync_status import FileSyncStatus, Obstacle
 from haop.project.pairing import Stage
-from haop.project.record_file import RecordFile
-from haop.system import package, state_file
+from haop.system import package
 from haop.system.progress import Progress, Work
 from haop.system.waiting import wait_until
 
@@ -33,12 +33,6 @@ _PROJECT = "com.docker.compose.project"
 _STALLED_SECONDS = 180.0
 
 
-@dataclass(frozen=True, slots=True)
-class _Served:
-    term: int  # the last one in which this machine was the source
-    since: float = 0
-
-
 def task_of(project: Project) -> SyncTask | None:
     """None unless this machine is to receive files."""
     own, link = pairing.read(project.records), link_of(project.spec)
@@ -46,7 +40,7 @@ def task_of(project: Project) -> SyncTask | None:
         return None
     if not (chosen := synced_mounts.active(project)):
         return None
-    adoption, served = AdoptionRecord.read(project.root), _served(project).read()
+    adoption, served = AdoptionRecord.read(project.root), TERM_AS_SOURCE.read(project)
     lines = adoption.override if adoption else None
     return SyncTask(
         host=link.peer.host,
@@ -66,9 +60,9 @@ def note_role(project: Project) -> None:
     """Remember that the application may change the files here: after a hand-over these are no edits of the user."""
     own = pairing.read(project.records)
     if own and own.stage.claims_writes:
-        served = _served(project).read()
+        served = TERM_AS_SOURCE.read(project)
         if not served or served.term != own.term:
-            _served(project).write(_Served(own.term, time.time()))
+            TERM_AS_SOURCE.write(project, TermAsSource(own.term, time.time()))
 
 
 def reconcile(cluster: Cluster) -> None:
@@ -125,7 +119,7 @@ def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> 
             yield Work("files", seen.setdefault(f"{state.work} {state.advanced_at}", len(seen)), state.work)
 
     with progress.step("copy the application's files"):
-        state_file.replace(project.records / REQUEST, word, durable=False)
+        SYNC_REQUEST.write(project, word)
         reconcile(cluster)
         hint = f"see why: docker logs {name}"
         state = wait_until(ended, deadline=_STALLED_SECONDS, waiting_for="the files", hint=hint, progress=work)
@@ -178,13 +172,9 @@ def _writers(project: Project, docker: Containers, task: SyncTask) -> list[str]:
     return sorted({each["Names"][0].lstrip("/") for each in own})
 
 
-def _served(project: Project) -> RecordFile[_Served]:
-    return RecordFile(project.records / "served.json", _Served, "delete it")
-
-
 @contextmanager
 def _locked(project: Project) -> Iterator[None]:
     """Else the guard could start the container just after a promotion has removed it."""
-    with (project.records / ".files-lock").open("a") as file:
+    with CONTAINER_LOCK.path(project).open("a") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield

@@ -10,10 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from haop.project import file_sync_status, pairing
+from haop.project import file_sync_status
 
-GUARD_SOCKET = f"{pairing.FOLDER}/files"
-REQUEST = f"{pairing.FOLDER}/round"  # a command writes a new word into it, to get a round at once
 LAST = "last-"  # begins that word if a promotion follows the round
 DAEMON_PORT = 8873  # on the loopback interface of the source's link
 BEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0

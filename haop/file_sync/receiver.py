@@ -1,5 +1,6 @@
 """The program of the follower's container: it syncs all mounts, pauses, and repeats."""
 
+import json
 import logging
 import os
 import signal
@@ -16,7 +17,8 @@ from haop.file_sync import tunnel
 from haop.file_sync.differences import Differences
 from haop.file_sync.disk_space import NoRoom
 from haop.file_sync.mount_sync import MountSync
-from haop.file_sync.protocol import LAST, REQUEST, STORE, TASK, SourceDaemon, SyncTask
+from haop.file_sync.protocol import LAST, STORE, TASK, SourceDaemon, SyncTask
+from haop.file_sync.records import SYNC_REQUEST
 from haop.file_sync.store import Store
 from haop.model.service import Endpoint
 from haop.peer import channel
@@ -24,7 +26,7 @@ from haop.peer.settings import RECORDS
 from haop.project import file_sync_status, pairing
 from haop.project.file_sync_status import HeldDeletion, Obstacle
 from haop.project.pairing import Stage
-from haop.project.record_file import RecordFile
+from haop.state.record import converted
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 
@@ -115,9 +117,7 @@ class Receiver:
             time.sleep(_POLL_SECONDS)
 
     def _request(self) -> str:
-        with suppress(OSError, ValueError):
-            return (self._records / REQUEST).read_text(encoding="utf-8")
-        return ""
+        return SYNC_REQUEST.read_if_intact(self._records) or ""
 
     def _note(self, work: str) -> None:
         if time.monotonic() - self._noted_at > _PROGRESS_SECONDS:
@@ -145,6 +145,6 @@ def _printable(name: str) -> str:
 def main() -> None:
     logging.basicConfig(format="%(asctime)s UTC %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    records, task = Path(RECORDS), RecordFile(Path(STORE, TASK), SyncTask).read()
-    if task and (certificate := _certificate(records)):
-        Receiver(task, records, Store(Path(STORE))).run(certificate)
+    records, task = Path(RECORDS), Path(STORE, TASK)
+    if task.exists() and (certificate := _certificate(records)):
+        Receiver(converted(json.loads(task.read_bytes()), SyncTask), records, Store(Path(STORE))).run(certificate)

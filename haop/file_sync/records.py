@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from haop.state.record import Deleted, Record
+from haop.state.record import Deleted, Entry, Kind, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,4 +52,37 @@ SYNCED_MOUNTS = Record(
     repair="delete it; then on the follower: haop follow --files",
     reserved=True,
     indented=True,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TermAsSource:
+    term: int  # the last one in which this machine was the source
+    since: float = 0
+
+
+TERM_AS_SOURCE = Record(
+    "served.json",
+    TermAsSource,
+    about="When this machine was last the source of the application's files.",
+    deleted=Deleted.WITH_DATA,
+    repair="delete it",
+    reserved=True,
+    indented=True,
+)
+CONTAINER_LOCK = Entry(
+    ".files-lock", about="A command or the guard holds it while it changes the file sync's container.", kind=Kind.LOCK
+)
+SYNC_SOCKET = Entry(
+    "link/files",
+    about="The source's guard answers the link's requests for files here.",
+    kind=Kind.SOCKET,
+    deleted=Deleted.WITH_PAIRING,
+)
+SYNC_REQUEST = Record(
+    "link/round",
+    str,
+    about="A command writes a new word here, to get a sync at once.",
+    deleted=Deleted.WITH_PAIRING,
+    durable=False,
 )

@@ -20,7 +20,6 @@ from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, containers, synced_mounts
 from haop.file_sync.protocol import (
     DAEMON_PORT,
-    GUARD_SOCKET,
     SILENT_SECONDS,
     ContainerMount,
     Inherited,
@@ -28,6 +27,7 @@ from haop.file_sync.protocol import (
     SourceDaemon,
     SyncTask,
 )
+from haop.file_sync.records import SYNC_SOCKET
 from haop.guard.config import image
 from haop.model.config.sidecar import LINK
 from haop.peer import channel
@@ -48,7 +48,7 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
         return
     temporary.remove(docker.client, _daemon_name(cluster))
     applied: list[SyncTask | None] = []
-    (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
+    (path := SYNC_SOCKET.path(project)).unlink(missing_ok=True)
     with closing(socket.socket(socket.AF_UNIX)) as listener:
         listener.bind(str(path))
         listener.listen()

@@ -18,6 +18,7 @@ from typing import Any, TypeAlias
 
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.file_sync import protocol
+from haop.file_sync.records import SYNC_SOCKET
 from haop.follow import servers
 from haop.follow.exchange import INTERVAL_SECONDS, Exchange
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
@@ -121,7 +122,7 @@ class Link:
     async def _to_guard_of_files(self, reader: _Reader, writer: _Writer) -> None:
         """This container has none of the application's files: see `application/protocol.py`."""
         try:
-            near_reader, near_writer = await asyncio.open_unix_connection(self._records / protocol.GUARD_SOCKET)
+            near_reader, near_writer = await asyncio.open_unix_connection(SYNC_SOCKET.path(self._records))
         except OSError as error:
             raise Refused("the source's guard does not answer", hint=only_up("there")) from error
         await relay((reader, near_writer), (near_reader, writer))
