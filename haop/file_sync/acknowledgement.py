@@ -3,10 +3,10 @@
 import time
 
 from haop.cluster import Cluster
-from haop.file_sync import containers
+from haop.file_sync import containers, sync_status
 from haop.file_sync.findings import printable
 from haop.file_sync.synced_mounts import KEPT_DAYS
-from haop.project import Project, file_sync_status, pairing
+from haop.project import Project, pairing
 from haop.project.audit import record
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
@@ -18,7 +18,7 @@ def acknowledge(project: Project) -> list[str]:
     report = contact.files(time.time()) if contact and not contact.is_silent else None
     if not (report and report.state.held):
         return []
-    file_sync_status.acknowledge(project.records, report.state.held)
+    sync_status.acknowledge(project.records, report.state.held)
     lost = [f"{each.files} files of {printable(each.place)}" for each in report.state.held]
     record(project, "acknowledge", f"lost: {'; '.join(lost)}")
     if containers.task_of(project):

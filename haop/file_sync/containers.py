@@ -14,14 +14,14 @@ from haop.cluster import Cluster
 from haop.docker import file_workers, volumes
 from haop.docker.containers import GUEST, IDENTITY, Containers
 from haop.errors import HaopError, Refused
-from haop.file_sync import container_mounts, synced_mounts
+from haop.file_sync import container_mounts, sync_status, synced_mounts
 from haop.file_sync.protocol import LAST, STORE, TASK, SyncTask
 from haop.file_sync.records import CONTAINER_LOCK, SYNC_REQUEST, TERM_AS_SOURCE, TermAsSource
 from haop.guard.config import image, time_scale
+from haop.model.application_report import FileSyncStatus, Obstacle
 from haop.model.config.sidecar import LINK
 from haop.peer.settings import RECORDS, link_of
-from haop.project import Project, file_sync_status, pairing
-from haop.project.file_sync_status import FileSyncStatus, Obstacle
+from haop.project import Project, pairing
 from haop.project.pairing import Stage
 from haop.system import package
 from haop.system.progress import Progress, Work
@@ -68,7 +68,7 @@ def note_role(project: Project) -> None:
 def reconcile(cluster: Cluster) -> None:
     """Start, replace or remove the container, as the role and the settings ask."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
-    name = file_sync_status.container_name(project.spec.name)
+    name = sync_status.container_name(project.spec.name)
     with _locked(project):
         if not (task := task_of(project)):
             file_workers.stop(docker, name)
@@ -79,16 +79,16 @@ def reconcile(cluster: Cluster) -> None:
         if running == version or (running and not docker.has_image(image()["image"])):  # `haop up` builds it
             return
         file_workers.stop(docker, name)
-        state = replace(file_sync_status.resumed(project.records, task.term), work="")
+        state = replace(sync_status.resumed(project.records, task.term), work="")
         if task.served_term is not None and not state.copied_at and (writers := _writers(project, docker, task)):
             problem = f"the application still runs on the follower: {', '.join(writers)}"
-            file_sync_status.write(project.records, replace(state, obstacle=Obstacle.APPLICATION, problem=problem))
+            sync_status.write(project.records, replace(state, obstacle=Obstacle.APPLICATION, problem=problem))
             return
-        file_sync_status.write(project.records, replace(state, obstacle=None, problem=None))
+        sync_status.write(project.records, replace(state, obstacle=None, problem=None))
         try:
             _start(project, docker, task, version)
         except HaopError as error:
-            file_sync_status.write(project.records, replace(state, obstacle=Obstacle.OTHER, problem=error.message))
+            sync_status.write(project.records, replace(state, obstacle=Obstacle.OTHER, problem=error.message))
             raise
 
 
@@ -107,15 +107,15 @@ def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> 
     project, word = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
     if not task_of(project):
         raise Refused("this machine receives no files", hint="on the follower: haop follow --files")
-    name = file_sync_status.container_name(project.spec.name)
+    name = sync_status.container_name(project.spec.name)
     seen: dict[str, int] = {}
 
     def ended() -> FileSyncStatus | None:
-        state = file_sync_status.read(project.records)
+        state = sync_status.read(project.records)
         return state if state and (state.answered == word or state.obstacle is Obstacle.APPLICATION) else None
 
     def work() -> Iterator[Work]:
-        if (state := file_sync_status.read(project.records)) and state.work:
+        if (state := sync_status.read(project.records)) and state.work:
             yield Work("files", seen.setdefault(f"{state.work} {state.advanced_at}", len(seen)), state.work)
 
     with progress.step("copy the application's files"):
@@ -147,7 +147,7 @@ def _start(project: Project, docker: Containers, task: SyncTask, version: str) -
     file_workers.ensure_volume(docker, store, labels)
     link = str(project.records / pairing.FOLDER)
     worker = file_workers.Worker(
-        name=file_sync_status.container_name(project.spec.name),
+        name=sync_status.container_name(project.spec.name),
         image=image()["image"],
         argv=("python3", "-PBu", "-m", "haop.follow.application.receiver"),
         capabilities=_CAPABILITIES,

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from shlex import quote
 
 from haop.file_sync.synced_mounts import KEPT_DAYS
+from haop.model.application_report import FilesReport, FileSyncStatus, Obstacle
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.project.file_sync_status import FilesReport, FileSyncStatus, Obstacle
 from haop.project.pairing import Pairing, Stage
 
 OLD_SECONDS = 120  # four rounds

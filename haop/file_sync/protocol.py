@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from haop.project import file_sync_status
+from haop.file_sync import sync_status
 
 LAST = "last-"  # begins that word if a promotion follows the round
 DAEMON_PORT = 8873  # on the loopback interface of the source's link
@@ -39,15 +39,15 @@ class Inherited:
     @property
     def has_all_edits(self) -> bool:
         if self.edited_count is None:
-            return len(self.edited) < file_sync_status.SHOWN_EDITS
+            return len(self.edited) < sync_status.SHOWN_EDITS
         return len(self.edited) == self.edited_count
 
     @classmethod
     def of(cls, records: Path) -> Self | None:
         """Read this machine's last state as a follower; None if it never was one."""
-        if not (state := file_sync_status.read(records)):
+        if not (state := sync_status.read(records)):
             return None
-        edited, count = file_sync_status.all_edits(records, state), state.edited_count
+        edited, count = sync_status.all_edits(records, state), state.edited_count
         return cls(term=state.term, until=state.source_time, edited=edited, edited_count=count, hidden=state.hidden)
 
 

@@ -13,18 +13,18 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import HaopError
-from haop.file_sync import tunnel
+from haop.file_sync import sync_status, tunnel
 from haop.file_sync.differences import Differences
 from haop.file_sync.disk_space import NoRoom
 from haop.file_sync.mount_sync import MountSync
 from haop.file_sync.protocol import LAST, STORE, TASK, SourceDaemon, SyncTask
 from haop.file_sync.records import SYNC_REQUEST
 from haop.file_sync.store import Store
+from haop.model.application_report import HeldDeletion, Obstacle
 from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.settings import RECORDS
-from haop.project import file_sync_status, pairing
-from haop.project.file_sync_status import HeldDeletion, Obstacle
+from haop.project import pairing
 from haop.project.pairing import Stage
 from haop.state.record import converted
 from haop.system.clock import scaled
@@ -38,7 +38,7 @@ _LIFE_SECONDS = 600.0  # Docker mounts the places anew at each start, so a repla
 class Receiver:
     def __init__(self, task: SyncTask, records: Path, store: Store) -> None:
         self._task, self._records, self._store = task, records, store
-        self._state = file_sync_status.resumed(records, task.term)
+        self._state = sync_status.resumed(records, task.term)
         self._noted_at = 0.0
 
     def run(self, certificate: str) -> None:
@@ -68,7 +68,7 @@ class Receiver:
         with tolerated("kept files were not removed", OSError):
             self._store.expire(begun)
         result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": served.at}
-        served = replace(served, acknowledged=(*served.acknowledged, *file_sync_status.acknowledged(self._records)))
+        served = replace(served, acknowledged=(*served.acknowledged, *sync_status.acknowledged(self._records)))
         found, hidden, busy = {}, {}, []
         for place in self._task.places:
             update = MountSync(self._task, place, self._store, self._note)
@@ -92,11 +92,11 @@ class Receiver:
             edited = [f"{name}/{path}" for name, each in found.items() for path in each.edited]
             edited += [f"{name}/{path}" for name, each in found.items() for path in each.added]
             with tolerated("the names of the edited files were not recorded", OSError):
-                file_sync_status.record_edits(self._records, self._task.term, edited)
+                sync_status.record_edits(self._records, self._task.term, edited)
             result |= {
                 "files": sum(each.files for each in found.values()),
                 "bytes": sum(each.bytes for each in found.values()),
-                "edited": tuple(map(_printable, edited[: file_sync_status.SHOWN_EDITS])),
+                "edited": tuple(map(_printable, edited[: sync_status.SHOWN_EDITS])),
                 "edited_count": len(edited),
                 "emptied": tuple(name for name, each in found.items() if each.is_emptied),
                 "cleared": tuple(name for name, each in found.items() if each.was_cleared),
@@ -128,7 +128,7 @@ class Receiver:
         if self._state.problem != before.problem:
             _LOG.warning("%s", self._state.problem or "the copy is complete again")
         with tolerated("haop status shows the files as older than they are", OSError):
-            file_sync_status.write(self._records, self._state)
+            sync_status.write(self._records, self._state)
         self._noted_at = time.monotonic()
 
 

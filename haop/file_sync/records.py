@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from haop.model.application_report import FileSyncStatus
 from haop.state.record import Deleted, Entry, Kind, Record
 
 
@@ -85,4 +86,37 @@ SYNC_REQUEST = Record(
     about="A command writes a new word here, to get a sync at once.",
     deleted=Deleted.WITH_PAIRING,
     durable=False,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class EditedFiles:
+    term: int
+    paths: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class AcknowledgedDeletions:
+    deletions: tuple[float, ...]
+
+
+SYNC_STATUS = Record(
+    "link/copied.json",
+    FileSyncStatus,
+    about="How far the follower's sync of the application's files has come.",
+    deleted=Deleted.WITH_PAIRING,
+)
+EDITED_FILES = Record(
+    "link/edited.json",
+    EditedFiles,
+    about="The application's files that were changed on the follower.",
+    deleted=Deleted.WITH_PAIRING,
+)
+ACKNOWLEDGED_DELETIONS = Record(
+    "link/acknowledged.json",
+    AcknowledgedDeletions,
+    about="The held deletions of files that `haop acknowledge` has accepted.",
+    deleted=Deleted.WITH_PAIRING,
+    reserved=True,
+    indented=True,
 )

@@ -17,7 +17,7 @@ from haop.cluster import Cluster
 from haop.docker import file_workers, temporary
 from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
-from haop.file_sync import container_mounts, containers, synced_mounts
+from haop.file_sync import container_mounts, containers, sync_status, synced_mounts
 from haop.file_sync.protocol import (
     DAEMON_PORT,
     SILENT_SECONDS,
@@ -31,7 +31,7 @@ from haop.file_sync.records import SYNC_SOCKET
 from haop.guard.config import image
 from haop.model.config.sidecar import LINK
 from haop.peer import channel
-from haop.project import file_sync_status, pairing
+from haop.project import pairing
 from haop.project.pairing import Stage
 from haop.system.tolerance import tolerated
 
@@ -42,7 +42,7 @@ _CAPABILITIES = ("DAC_OVERRIDE", "SYS_CHROOT", "SETUID", "SETGID")
 def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
-    name = file_sync_status.container_name(project.spec.name)
+    name = sync_status.container_name(project.spec.name)
     if not pairing.exists(project.records):
         until.wait(_PAUSE_SECONDS)
         return
@@ -107,7 +107,7 @@ def _start_daemon(cluster: Cluster) -> SourceDaemon:
         group=chosen.group,
         modules=modules,
         inherited=Inherited.of(project.records),
-        acknowledged=file_sync_status.acknowledged(project.records),
+        acknowledged=sync_status.acknowledged(project.records),
     )
 
 
@@ -129,4 +129,4 @@ def _create(
 
 
 def _daemon_name(cluster: Cluster) -> str:
-    return f"{file_sync_status.container_name(cluster.project.spec.name)}-source"
+    return f"{sync_status.container_name(cluster.project.spec.name)}-source"

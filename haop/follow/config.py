@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar
 
+from haop.file_sync import sync_status
 from haop.guard.config import image
 from haop.model.authentication import admin_of
 from haop.model.config.endpoint import EVERY_ADDRESS
@@ -12,7 +13,7 @@ from haop.model.config.sidecar import SidecarContext
 from haop.model.service import Service
 from haop.model.settings import FOLLOWER
 from haop.peer.settings import PORT, RECORDS, LinkSettings
-from haop.project import CONFIG, ENV, file_sync_status, pairing
+from haop.project import CONFIG, ENV, pairing
 from haop.system import package
 
 SETTINGS = "link.json"  # among its secrets
@@ -34,7 +35,7 @@ class Link(LinkSettings):
         files = {name: context.text_of(name) for name in (CONFIG, ENV)}
         settings = {"nodes": context.nodes, "user": user, "password": password, "files": files}
         if self.files:
-            settings["copy_container"] = file_sync_status.container_name(context.cluster)
+            settings["copy_container"] = sync_status.container_name(context.cluster)
         return Service(
             name=self.name,
             **image(),

@@ -12,17 +12,18 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import HaopError, Refused
+from haop.file_sync import sync_status
 from haop.follow import roles, running_promotion, stored
 from haop.follow.config import SETTINGS
 from haop.follow.servers import Node, Servers
 from haop.model import settings as session
+from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.peer import channel
 from haop.postgres.connection import Login
-from haop.project import file_sync_status, pairing, planned_work, running_services
-from haop.project.file_sync_status import FilesReport, FileSyncStatus
+from haop.project import pairing, planned_work, running_services
 from haop.project.pairing import BOOT_SECONDS, Contact, Pairing, Report, Stage
 from haop.state.record import converted
 
@@ -139,7 +140,7 @@ class Exchange:
         if not container or own.stage is not Stage.FOLLOWER:
             self._copied = None
             return None
-        state = file_sync_status.of_term(self._records, own.term) or self._copied
+        state = sync_status.of_term(self._records, own.term) or self._copied
         if not state or state.term != own.term:
             state = FileSyncStatus(term=own.term, since=time.time())
         self._copied = state

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
 from haop.file_sync import findings as of_files
+from haop.model.application_report import FileSyncStatus
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
 from haop.model.hint import Hint, only_up
@@ -15,7 +16,6 @@ from haop.model.server import version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
 from haop.postgres.observe import forks
-from haop.project.file_sync_status import FileSyncStatus
 from haop.project.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
 

@@ -11,7 +11,7 @@ from haop.application.override_record import override_of
 from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, Refused
-from haop.file_sync import containers, synced_mounts
+from haop.file_sync import containers, sync_status, synced_mounts
 from haop.file_sync.findings import differences
 from haop.follow import findings, follower, last_commit
 from haop.follow.application import coverage, reporting, service_images
@@ -24,7 +24,7 @@ from haop.model.status import Reachable
 from haop.operations import desired_configuration
 from haop.peer import channel
 from haop.peer.settings import link_of
-from haop.project import Project, data_version, file_sync_status, pairing, running_services
+from haop.project import Project, data_version, pairing, running_services
 from haop.project.pairing import Pairing, Stage
 
 CHECK_SECONDS = 20.0
@@ -251,13 +251,13 @@ def _plan_alone(cluster: Cluster, own: Pairing, why: str, *, accept_loss: bool) 
 def _time_of_files(project: Project, own: Pairing) -> Iterator[str]:
     """Not from the contact: the copy goes on while this machine's link is stopped."""
     if _copies_files(project):
-        yield findings.last_files(file_sync_status.of_term(project.records, own.term))
+        yield findings.last_files(sync_status.of_term(project.records, own.term))
     elif project.spec.application.service:
         yield "haop keeps no copy of the application's files here"
 
 
 def _differing_files(project: Project, term: int) -> Iterator[str]:
-    state = file_sync_status.of_term(project.records, term)
+    state = sync_status.of_term(project.records, term)
     if _copies_files(project) and state:
         yield from differences(state)
     if state and state.set_aside:

@@ -8,13 +8,13 @@ from haop import project
 from haop.application import stopping
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.file_sync import containers, synced_mounts
+from haop.file_sync import containers, sync_status, synced_mounts
 from haop.follow import divergence, follower, setup, supervision, unpairing
 from haop.follow.application.setup import renew_images
 from haop.model.hint import Hint
 from haop.operations import status
 from haop.operations.status import Assessment
-from haop.project import file_sync_status, pairing
+from haop.project import pairing
 from haop.project.pairing import Pairing, Stage
 from haop.system.dialogue import Operator
 
@@ -158,7 +158,7 @@ def _stop_application(cluster: Cluster, operator: Operator) -> None:
 
 def _warn_of_set_aside_files(cluster: Cluster, operator: Operator) -> None:
     if (
-        (state := file_sync_status.read(cluster.project.records))
+        (state := sync_status.read(cluster.project.records))
         and state.set_aside
         and synced_mounts.active(cluster.project)
     ):

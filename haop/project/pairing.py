@@ -20,7 +20,7 @@ from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
-from haop.project.file_sync_status import FilesReport
+from haop.model.application_report import FilesReport
 from haop.project.record_file import RecordFile
 from haop.project.running_services import ServicesReport
 from haop.state.record import Damaged

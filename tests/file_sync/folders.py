@@ -15,12 +15,11 @@ from tempfile import mkdtemp
 
 import pytest
 
-from haop.file_sync import container_mounts, rsync, sender
+from haop.file_sync import container_mounts, rsync, sender, sync_status
 from haop.file_sync.protocol import Inherited, Module, SourceDaemon, SyncTask
 from haop.file_sync.receiver import Receiver
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.store import Store
-from haop.project import file_sync_status
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -61,7 +60,7 @@ class Folders:
         with self.daemon(theirs) as url:
             served = SourceDaemon(at=time.time() + later, user=1001, group=1002, modules=modules, inherited=inherited)
             Receiver(task, self.folder, self.store).sync(url, served, time.time(), is_last=is_last)
-        return file_sync_status.read(self.folder)
+        return sync_status.read(self.folder)
 
     def complete(self, **options):
         state = self.copy(**options)

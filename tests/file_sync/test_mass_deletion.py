@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from haop.project import file_sync_status
+from haop.file_sync import sync_status
 from tests.file_sync.folders import DAY, MARKS, Folders, contents, write
 
 pytestmark = MARKS
@@ -37,7 +37,7 @@ def held(pair, **options):
 
 
 def acknowledge(pair):
-    file_sync_status.acknowledge(pair.folder, file_sync_status.read(pair.folder).held)
+    sync_status.acknowledge(pair.folder, sync_status.read(pair.folder).held)
 
 
 def test_deleted_files_stay_until_acknowledged_while_the_copy_goes_on(pair):
@@ -86,7 +86,7 @@ def test_a_cache_needs_one_acknowledgement_but_older_files_stay_protected(pair):
     assert held(pair) == (0, 40)
     delete(pair, "second")
     assert held(pair) == (0, 0)
-    assert file_sync_status.read(pair.folder).cleared == (f"./{UPLOADS}",)
+    assert sync_status.read(pair.folder).cleared == (f"./{UPLOADS}",)
     upload(pair, "restored", 40, age=DAY)
     assert held(pair) == (0, 40)
     delete(pair, "restored")

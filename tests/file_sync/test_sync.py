@@ -14,11 +14,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.file_sync import rsync
+from haop.file_sync import rsync, sync_status
 from haop.file_sync.mount_sync import MountSync
 from haop.file_sync.protocol import Inherited
-from haop.project import file_sync_status
-from haop.project.file_sync_status import Obstacle
+from haop.model.application_report import Obstacle
 from tests.file_sync.folders import (
     DAY,
     MARKS,
@@ -49,7 +48,7 @@ def test_any_name_is_copied_replaced_and_deleted(pair):
     assert contents(pair.follower) == contents(pair.source)
     for name in names:
         (pair.source / name).unlink()
-    file_sync_status.acknowledge(pair.folder, pair.complete().held)
+    sync_status.acknowledge(pair.folder, pair.complete().held)
     assert pair.complete().edited == ()
     assert contents(pair.follower) == {"rest": "1"}
     assert pair.kept() == sorted((name, text) for name in names for text in "12")

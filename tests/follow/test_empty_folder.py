@@ -10,11 +10,11 @@ import pytest
 from haop.application.data_mounts import DataMount
 from haop.application.declared import DeclaredMount
 from haop.cluster import Cluster
-from haop.file_sync import containers, private_parents, synced_mounts
+from haop.file_sync import containers, private_parents, sync_status, synced_mounts
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
 from haop.follow.application import readiness
-from haop.project import file_sync_status, find, load
+from haop.project import find, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
@@ -110,10 +110,10 @@ def test_from_the_empty_folder_to_the_end_of_the_copy(machines):
     assert copied(first).keys() == copied(second).keys() == {".", "uploads", "later"}
 
     former, before = second.folder, load(find(second.folder))
-    container, records = file_sync_status.container_name(before.spec.name), before.records
+    container, records = sync_status.container_name(before.spec.name), before.records
     second.folder = former.rename(former.with_name(f"new{project}"))
     stacks.docker("stop", container)
-    wait_until(lambda: str(former) in str(file_sync_status.read(records).problem), deadline=60, waiting_for="the guard")
+    wait_until(lambda: str(former) in str(sync_status.read(records).problem), deadline=60, waiting_for="the guard")
     assert not (former / "compose.yaml").exists()
     second.haop("up")
     containers.sync_now(Cluster.of(load(find(second.folder))), NO_PROGRESS)

@@ -8,8 +8,8 @@ from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.follow import configuration, hand_over, last_changes, promotion, promotion_plan, running_promotion, stored
 from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import Plan, Way
+from haop.model.application_report import FileSyncStatus
 from haop.project import CONFIG, ENV, config_file, load, pairing, toml_text
-from haop.project.file_sync_status import FileSyncStatus
 from haop.project.pairing import Pairing, Stage
 from haop.system.progress import NO_PROGRESS
 from tests import support

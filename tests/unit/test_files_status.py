@@ -7,16 +7,17 @@ from datetime import UTC, datetime
 
 import pytest
 
+from haop.file_sync import sync_status
 from haop.follow import findings
 from haop.follow.config import SETTINGS
 from haop.follow.exchange import Exchange
+from haop.model.application_report import FilesReport, FileSyncStatus, HeldDeletion, Obstacle
 from haop.model.finding import Severity
 from haop.monitoring.alerts import alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
 from haop.peer import channel
-from haop.project import file_sync_status, pairing
-from haop.project.file_sync_status import FilesReport, FileSyncStatus, HeldDeletion, Obstacle
+from haop.project import pairing
 from haop.project.pairing import Contact, Pairing, Position, Report, Stage
 
 NOW = 10_000
@@ -114,7 +115,7 @@ def exchange(tmp_path, monkeypatch):
 
     def run(state, *, is_on=True):
         source, follower = link(Stage.SOURCE, is_on), link(Stage.FOLLOWER, is_on)
-        file_sync_status.write(tmp_path / Stage.FOLLOWER, state)
+        sync_status.write(tmp_path / Stage.FOLLOWER, state)
         monkeypatch.setattr(channel, "ask", lambda _, __, request: source.answer(json.loads(channel.line(request))))
         follower.take_turn()
         return [pairing.contact(tmp_path / stage) for stage in (Stage.SOURCE, Stage.FOLLOWER)]

@@ -11,6 +11,7 @@ from rich.text import Text
 
 from haop.cli.output import Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
+from haop.model.application_report import FilesReport
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
@@ -20,7 +21,6 @@ from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 from haop.operations.status import Assessment
-from haop.project.file_sync_status import FilesReport
 from haop.project.pairing import Contact, Stage
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}

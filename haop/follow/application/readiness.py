@@ -14,13 +14,13 @@ from haop.docker import volumes
 from haop.docker.containers import GUEST, Containers
 from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
-from haop.file_sync import findings
+from haop.file_sync import findings, sync_status
 from haop.follow.application import coverage, reporting, service_images
 from haop.follow.findings import follow_command
+from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.hint import only_up
 from haop.peer.settings import link_of
-from haop.project import Project, file_sync_status, pairing, running_services
-from haop.project.file_sync_status import FilesReport, FileSyncStatus
+from haop.project import Project, pairing, running_services
 from haop.project.pairing import Pairing
 
 _VERIFIERS = """
@@ -80,8 +80,8 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
 
 def of_file_sync(project: Project, own: Pairing) -> Iterator[Problem]:
     now = time.time()
-    state = file_sync_status.of_term(project.records, own.term) or FileSyncStatus(term=own.term, since=now)
-    report = FilesReport(state=state, container=file_sync_status.container_name(project.spec.name), at=now)
+    state = sync_status.of_term(project.records, own.term) or FileSyncStatus(term=own.term, since=now)
+    report = FilesReport(state=state, container=sync_status.container_name(project.spec.name), at=now)
     for finding in [findings.too_old(own, report)] if state.copied_at is None else findings.problems(own, report):
         yield Problem("files", finding.message, finding.hint)
     for finding in coverage.of_follower(project, own):
