@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from haop.docker import engine
 from haop.docker.containers import Containers
-from haop.project.running_services import Image
+from haop.model.application_report import Image
 
 # A new version may differ only in these. Labels do not count: Compose writes its project's name into them.
 _BEHAVIOUR = ("Cmd", "Entrypoint", "Env", "User", "WorkingDir")

@@ -14,6 +14,7 @@ from typing import Any
 from haop.errors import HaopError, Refused
 from haop.file_sync import sync_status
 from haop.follow import roles, running_promotion, stored
+from haop.follow.application import running_services
 from haop.follow.config import SETTINGS
 from haop.follow.servers import Node, Servers
 from haop.model import settings as session
@@ -23,7 +24,7 @@ from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.peer import channel
 from haop.postgres.connection import Login
-from haop.project import pairing, planned_work, running_services
+from haop.project import pairing, planned_work
 from haop.project.pairing import BOOT_SECONDS, Contact, Pairing, Report, Stage
 from haop.state.record import converted
 

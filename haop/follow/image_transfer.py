@@ -10,7 +10,7 @@ from haop.docker import compose, engine
 from haop.docker.containers import Containers
 from haop.errors import CommandFailed, HaopError
 from haop.follow.remote import Remote
-from haop.project.running_services import Image
+from haop.model.application_report import Image
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 

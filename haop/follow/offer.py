@@ -20,6 +20,7 @@ from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import stored
 from haop.follow.feature import require_guard_service
+from haop.model.application_report import Image
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import node_image
@@ -31,7 +32,6 @@ from haop.postgres import replication
 from haop.project import CONFIG, ENV, Edit, applied, pairing, toml_text, unfinished
 from haop.project.audit import audited
 from haop.project.pairing import Pairing, Stage
-from haop.project.running_services import Image
 from haop.runtimes.local.processes import port_holder
 from haop.state.core.configuration import ADOPTION, ORIGINAL_COMPOSE_FILE
 from haop.system.progress import Progress

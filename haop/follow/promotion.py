@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.follow import findings, first_node, follower, last_changes, running_promotion
+from haop.follow.application import running_services
 from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, require_still_silent
 from haop.follow.serving import Serving
@@ -18,7 +19,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, load, losses, pairing, running_services
+from haop.project import Project, config_file, intent, load, losses, pairing
 from haop.project.audit import audited
 from haop.project.pairing import Contact, Pairing, Stage
 from haop.state.core import replacement

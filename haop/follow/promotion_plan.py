@@ -14,7 +14,7 @@ from haop.errors import ConnectionFailed, Refused
 from haop.file_sync import containers, sync_status, synced_mounts
 from haop.file_sync.findings import differences
 from haop.follow import findings, follower, last_commit
-from haop.follow.application import coverage, reporting, service_images
+from haop.follow.application import coverage, reporting, running_services, service_images
 from haop.follow.findings import ACCEPT_LOSS
 from haop.follow.records import CONSENT_TO_START
 from haop.model.config.sidecar import LINK
@@ -24,7 +24,7 @@ from haop.model.status import Reachable
 from haop.operations import desired_configuration
 from haop.peer import channel
 from haop.peer.settings import link_of
-from haop.project import Project, data_version, pairing, running_services
+from haop.project import Project, data_version, pairing
 from haop.project.pairing import Pairing, Stage
 
 CHECK_SECONDS = 20.0

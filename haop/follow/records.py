@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from haop.state.record import Deleted, Record
+from haop.model.application_report import ServicesReport
+from haop.state.record import Deleted, Entry, Kind, Record
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,4 +47,22 @@ STALE_SERVICES = Record(
     deleted=Deleted.WITH_PAIRING,
     reserved=True,
     indented=True,
+)
+OWN_SERVICES = Record(
+    "link/services.json",
+    ServicesReport,
+    about="This machine's report of the application's images.",
+    deleted=Deleted.WITH_PAIRING,
+)
+SOURCE_SERVICES = Record(
+    "link/their_services.json",
+    ServicesReport,
+    about="The source's last report of the application's images.",
+    deleted=Deleted.WITH_PAIRING,
+)
+SOURCE_SERVICES_LOCK = Entry(
+    "link/lock",
+    about="The link or a command holds it while it stores the source's report of images.",
+    kind=Kind.LOCK,
+    deleted=Deleted.WITH_PAIRING,
 )

@@ -19,7 +19,7 @@ from haop.file_sync import containers
 from haop.file_sync import plan as file_plan
 from haop.file_sync.records import SYNCED_MOUNTS
 from haop.follow import divergence, files, findings, follower, image_transfer, new_data, stored
-from haop.follow.application import copied_folder
+from haop.follow.application import copied_folder, running_services
 from haop.follow.application import setup as application
 from haop.follow.application.setup import SyncOptions
 from haop.follow.feature import require_guard_service
@@ -37,19 +37,7 @@ from haop.operations import desired_configuration, placement, status
 from haop.operations.apply import apply
 from haop.peer import channel
 from haop.peer.settings import PORT, TABLE, link_of
-from haop.project import (
-    CONFIG,
-    ENV,
-    STATE,
-    Edit,
-    identity,
-    load,
-    location,
-    pairing,
-    records_of,
-    running_services,
-    toml_text,
-)
+from haop.project import CONFIG, ENV, STATE, Edit, identity, load, location, pairing, records_of, toml_text
 from haop.project.audit import audited
 from haop.project.pairing import Pairing, Stage
 from haop.project.records import is_new_home

@@ -19,6 +19,7 @@ from haop.follow.application import reporting
 from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
 from haop.follow.link import GUARD_SOCKET
+from haop.model.application_report import ServicesReport
 from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint
 from haop.model.service import State
@@ -28,7 +29,6 @@ from haop.postgres import control
 from haop.project import guard_hold, locks, pairing, unfinished
 from haop.project.audit import audited, record
 from haop.project.pairing import Divergence, Pairing, Stage
-from haop.project.running_services import ServicesReport
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.unreplicated.findings import for_switchover

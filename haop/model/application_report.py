@@ -62,3 +62,33 @@ class FilesReport:
     state: FileSyncStatus
     container: str
     at: float  # by the follower's clock, like the times of the state
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Image:
+    name: str
+    id: str
+    fingerprint: str  # the same on each machine, whereas the ID depends on the engine's store
+    published: tuple[str, ...]  # its names in registries, with their digests
+    platform: str | None = None  # a digest may stand for the images of several
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunningService:
+    name: str
+    image: Image  # its name may contain the variable for the Compose project
+    has_run: bool = True  # False: the service was not seen to run, and would start with this image
+    # The writable mounts that the follower does not copy, from target to source; "" is an anonymous volume.
+    uncopied: Mapping[str, str] = field(default_factory=dict, hash=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServicesReport:
+    term: int  # of the relation
+    at: float = 0  # the last change, by the reporting machine's clock
+    services: tuple[RunningService, ...] | None = None  # of a source; the newest container comes last
+    stale: tuple[str, ...] = ()  # of a follower: the services for which it lacks the source's image
+
+    def uncopied(self) -> list[tuple[str, str, str]]:
+        """The service, target and source of each mount that is not copied."""
+        return [(each.name, *mount) for each in self.services or () for mount in each.uncopied.items()]

@@ -20,9 +20,8 @@ from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
-from haop.model.application_report import FilesReport
+from haop.model.application_report import FilesReport, ServicesReport
 from haop.project.record_file import RecordFile
-from haop.project.running_services import ServicesReport
 from haop.state.record import Damaged
 from haop.system import mirror, state_file
 from haop.system.files import sync_folder

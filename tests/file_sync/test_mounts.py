@@ -22,12 +22,11 @@ from haop.file_sync.records import SYNCED_MOUNTS
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import promotion_plan
-from haop.follow.application import coverage
+from haop.follow.application import coverage, running_services
 from haop.follow.files import specification
+from haop.model.application_report import Image, RunningService, ServicesReport
 from haop.monitoring.alerts import alert_of
-from haop.project import running_services
 from haop.project.pairing import Stage
-from haop.project.running_services import Image, RunningService, ServicesReport
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]
 

@@ -10,11 +10,11 @@ import pytest
 from haop.application import images, services
 from haop.docker.containers import Containers
 from haop.follow import serving
-from haop.follow.application import reporting, service_images, stale_services, starting
+from haop.follow.application import reporting, running_services, service_images, stale_services, starting
 from haop.follow.promotion_plan import Plan, Way
-from haop.project import pairing, running_services
+from haop.model.application_report import RunningService, ServicesReport
+from haop.project import pairing
 from haop.project.pairing import Pairing, Stage
-from haop.project.running_services import RunningService, ServicesReport
 from haop.system.progress import NO_PROGRESS
 from tests.compose.stacks import docker
 from tests.conftest import require_compose

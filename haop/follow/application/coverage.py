@@ -14,12 +14,13 @@ from haop.file_sync import survey, synced_mounts
 from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts
 from haop.file_sync.survey import Survey
 from haop.follow import stored
+from haop.follow.application import running_services
 from haop.follow.findings import follow_command
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.peer.settings import TABLE, link_of
-from haop.project import CONFIG, Project, pairing, running_services
+from haop.project import CONFIG, Project, pairing
 from haop.project.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
 

@@ -15,12 +15,12 @@ from haop.docker.containers import GUEST, Containers
 from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
 from haop.file_sync import findings, sync_status
-from haop.follow.application import coverage, reporting, service_images
+from haop.follow.application import coverage, reporting, running_services, service_images
 from haop.follow.findings import follow_command
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.hint import only_up
 from haop.peer.settings import link_of
-from haop.project import Project, pairing, running_services
+from haop.project import Project, pairing
 from haop.project.pairing import Pairing
 
 _VERIFIERS = """

@@ -16,12 +16,13 @@ from haop.docker.containers import GUEST, Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
 from haop.file_sync.records import SyncedMounts
+from haop.follow.application import running_services
 from haop.follow.application.service_images import ServiceImages, services_of
+from haop.model.application_report import RunningService, ServicesReport
 from haop.peer import channel
 from haop.peer.settings import link_of
-from haop.project import Project, running_services
+from haop.project import Project
 from haop.project.pairing import Pairing, Stage
-from haop.project.running_services import RunningService, ServicesReport
 from haop.state.record import converted
 
 _ANSWER_SECONDS = 20.0

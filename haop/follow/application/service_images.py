@@ -15,12 +15,13 @@ from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.follow import image_transfer
+from haop.follow.application import running_services
 from haop.follow.findings import follow_command
 from haop.follow.remote import Remote
+from haop.model.application_report import Image, RunningService
 from haop.model.finding import Finding, Severity
-from haop.project import Project, running_services
+from haop.project import Project
 from haop.project.pairing import Pairing
-from haop.project.running_services import Image, RunningService
 from haop.system.progress import Progress
 
 STALE = "follower-images-stale"

@@ -1,0 +1,35 @@
+"""What the adopted application runs on the source. The guard records it, and the link passes it to the follower."""
+
+import fcntl
+from pathlib import Path
+
+from haop.follow.records import OWN_SERVICES, SOURCE_SERVICES, SOURCE_SERVICES_LOCK
+from haop.model.application_report import ServicesReport
+
+
+def own(records: Path, term: int) -> ServicesReport | None:
+    """This machine's report; None if its guard has written none in this term."""
+    found = OWN_SERVICES.read_if_intact(records)
+    return found if found and found.term == term else None
+
+
+def write_own(records: Path, report: ServicesReport) -> None:
+    OWN_SERVICES.write(records, report)
+
+
+def of_source(records: Path) -> ServicesReport | None:
+    """The last report of the source; None if it has sent none."""
+    return SOURCE_SERVICES.read_if_intact(records)
+
+
+def receive(records: Path, report: ServicesReport) -> None:
+    """Store a report of the source, unless a newer one has arrived: both the link and commands ask for it."""
+    with SOURCE_SERVICES_LOCK.path(records).open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        known = of_source(records)
+        if report.services is not None and not (known and known.term == report.term and known.at >= report.at):
+            SOURCE_SERVICES.write(records, report)
+
+
+def forget_source(records: Path) -> None:
+    SOURCE_SERVICES.remove(records)
