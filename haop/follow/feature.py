@@ -1,7 +1,6 @@
 """The hooks of a second machine. Each imports what it needs: `haop status` loads this module for every cluster."""
 
 # ruff: noqa: PLC0415
-
 import os
 import threading
 import time
@@ -12,6 +11,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback
 from haop.errors import HaopError, Refused
+from haop.follow.records import FOLLOWER_HOLD
 from haop.model.config.sidecar import LINK
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
@@ -124,13 +124,11 @@ class FollowFeature(Feature):
 
         def on_event(event: str, node: str) -> None:
             if event == "stopping" and cluster.project.spec.has_link:
-                from haop.follow.link import HOLD
-
                 with (
                     tolerated(f"the stop of {node} may wait for the follower", HaopError, OSError),
                     cluster.connected(node) as session,
                 ):
-                    (path := cluster.project.records / HOLD).touch()
+                    (path := FOLLOWER_HOLD.path(cluster.project.records)).touch()
                     os.utime(path, (time.time(), time.time() + _HOLD_SECONDS))
                     session.execute(_DISCONNECT, [FOLLOWER])
             note(event, node)

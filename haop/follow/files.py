@@ -11,6 +11,7 @@ from haop.backup.config import Archive
 from haop.features import sidecar_kinds
 from haop.follow.application.copied_folder import CopiedFolder
 from haop.follow.offer import Offer
+from haop.follow.records import REPLACED_FILE
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sizing import for_machine
 from haop.model.config.spec import ClusterSpec, node_image
@@ -20,7 +21,6 @@ from haop.operations.init import free_ports
 from haop.peer.settings import TABLE
 from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, pairing, toml_text
 from haop.project.pairing import Pairing
-from haop.system import state_file
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +78,7 @@ def write(offer: Offer, place: FollowerSite, text: str, own: Pairing) -> None:
     files = {name: text.encode(errors="surrogateescape") for name, text in offer.files.items()}
     for name, content in originals.items():
         if content != files[name]:
-            state_file.replace(root / STATE / f"{name.lstrip('.')}.before-follow", content, mode=0o600)
+            REPLACED_FILE.named(name.lstrip(".")).write(root / STATE, content)
     files[ENV] = env_file.with_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
     del files[CONFIG]
     applied.restore(root, files)

@@ -21,6 +21,7 @@ from haop.file_sync import protocol
 from haop.file_sync.records import SYNC_SOCKET
 from haop.follow import servers
 from haop.follow.exchange import INTERVAL_SECONDS, Exchange
+from haop.follow.records import FOLLOWER_HOLD, GUARD_SOCKET
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.hint import Hint, only_up
@@ -33,8 +34,6 @@ from haop.project.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger("haop.follow")
-GUARD_SOCKET = f"{pairing.FOLDER}/guard"
-HOLD = f"{pairing.FOLDER}/held"  # until its time of change, the follower's sessions are refused
 _ROLE_PORT = 5433
 
 _Reader: TypeAlias = asyncio.StreamReader
@@ -111,7 +110,7 @@ class Link:
 
     async def _to_primary(self, reader: _Reader, writer: _Writer) -> None:
         with suppress(FileNotFoundError):
-            if (self._records / HOLD).stat().st_mtime > time.time():
+            if (FOLLOWER_HOLD.path(self._records)).stat().st_mtime > time.time():
                 return
         own = self._exchange.own()
         if own.stage is Stage.SOURCE and not own.is_ended and (node := await asyncio.to_thread(self._exchange.observe)):
@@ -170,7 +169,7 @@ class Link:
     async def _ask_guard(self, request: Mapping[str, Any]) -> Any:
         """Only the guard can stop and fence nodes: this container is open to the network."""
         try:
-            reader, writer = await asyncio.open_unix_connection(self._records / GUARD_SOCKET)
+            reader, writer = await asyncio.open_unix_connection(GUARD_SOCKET.path(self._records))
             with closing(writer):
                 writer.write(channel.line(request))
                 return channel.parsed(await reader.readline())

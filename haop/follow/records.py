@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from haop.model.application_report import ServicesReport
-from haop.state.record import Deleted, Entry, Kind, Record
+from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,4 +65,24 @@ SOURCE_SERVICES_LOCK = Entry(
     about="The link or a command holds it while it stores the source's report of images.",
     kind=Kind.LOCK,
     deleted=Deleted.WITH_PAIRING,
+)
+GUARD_SOCKET = Entry(
+    "link/guard", about="The guard answers the link here.", kind=Kind.SOCKET, deleted=Deleted.WITH_PAIRING
+)
+FOLLOWER_HOLD = Entry(
+    "link/held",
+    about="Until its time of change, the link refuses the follower's sessions.",
+    deleted=Deleted.WITH_PAIRING,
+    durable=False,
+)
+PROMOTE_LOCK = Entry(
+    "link/promoting", about="`haop promote` holds it while it runs.", kind=Kind.LOCK, deleted=Deleted.WITH_PAIRING
+)
+REPLACED_FILE = Record(
+    "*.before-follow",
+    bytes,
+    about="A `haop.toml` or `.env` that `haop follow` has replaced with the source's.",
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
 )

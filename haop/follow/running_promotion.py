@@ -5,17 +5,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from haop.project import pairing
+from haop.follow.records import PROMOTE_LOCK
 from haop.system.tolerance import tolerated
-
-_FILE = f"{pairing.FOLDER}/promoting"
 
 
 @contextmanager
 def announced(records: Path) -> Iterator[None]:
     with ExitStack() as held:
         with tolerated("the nodes may wait for the other machine before they start", OSError):
-            if not (path := records / _FILE).exists():
+            if not (path := PROMOTE_LOCK.path(records)).exists():
                 path.touch()
                 path.chmod(0o644)  # the link may run as another user
             fcntl.flock(held.enter_context(path.open("rb")), fcntl.LOCK_EX)
@@ -24,7 +22,7 @@ def announced(records: Path) -> Iterator[None]:
 
 def exists(records: Path) -> bool:
     try:
-        with (records / _FILE).open("rb") as file:
+        with (PROMOTE_LOCK.path(records)).open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except OSError as error:
         return isinstance(error, BlockingIOError)

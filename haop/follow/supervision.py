@@ -18,7 +18,7 @@ from haop.follow import announcement, configuration, divergence, passwords
 from haop.follow.application import reporting
 from haop.follow.application.lease import Lease
 from haop.follow.follower import stop_resting
-from haop.follow.link import GUARD_SOCKET
+from haop.follow.records import GUARD_SOCKET
 from haop.model.application_report import ServicesReport
 from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint
@@ -44,7 +44,7 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
     project, settled, kept = cluster.project, None, None
     lent_at = reported_at = 0.0
-    (path := project.records / GUARD_SOCKET).unlink(missing_ok=True)
+    (path := GUARD_SOCKET.path(project.records)).unlink(missing_ok=True)
     with closing(socket.socket(socket.AF_UNIX)) as listener, closing(Lease(project)) as lease:
         listener.bind(str(path))
         listener.listen()
