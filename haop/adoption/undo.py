@@ -26,8 +26,9 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
-from haop.project import CONFIG, ENV, applied, guard_hold, pairing
+from haop.project import CONFIG, ENV, applied, guard_hold
 from haop.project.audit import audited
+from haop.state.core import pairing
 from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE, TLS_FOLDER
 from haop.state.core.passwords import SECRETS_FOLDER
 from haop.system import state_file

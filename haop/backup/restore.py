@@ -21,9 +21,9 @@ from haop.model.service import State
 from haop.operations import declared, outage, status, up
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.project import guard_hold, pairing
+from haop.project import guard_hold
 from haop.project.audit import audited
-from haop.state.core import replacement
+from haop.state.core import pairing, replacement
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

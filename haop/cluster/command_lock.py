@@ -9,8 +9,9 @@ from typing import TypeVar
 from haop.engines.base import Engine
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.server import Role
-from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration, pairing
-from haop.project.pairing import Stage
+from haop.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration
+from haop.state.core import pairing
+from haop.state.core.pairing import Stage
 
 T = TypeVar("T")
 # The first words of the events that outdate no plan. What the guard or Patroni does shows in the roles.

@@ -13,9 +13,9 @@ from haop.errors import HaopError
 from haop.model.finding import Finding
 from haop.model.hint import only_up
 from haop.model.status import ClusterStatus
-from haop.project import guard_hold, pairing
-from haop.project.pairing import Stage
-from haop.state.core import replacement
+from haop.project import guard_hold
+from haop.state.core import pairing, replacement
+from haop.state.core.pairing import Stage
 from haop.state.core.replacement import Task
 
 _STOPPED = {"addon-down", "unreachable"}

@@ -17,7 +17,7 @@ from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
 from haop.operations.status import Assessment
 from haop.project import Secrets
-from haop.project.pairing import Pairing
+from haop.state.core.pairing import Pairing
 
 FOLLOWER = "follower"  # among the proofs
 ALERT = "alert"  # among the proofs: any drill of an alert

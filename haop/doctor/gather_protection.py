@@ -18,8 +18,9 @@ from haop.model.finding import Gap
 from haop.monitoring import stored
 from haop.monitoring.config import service_name
 from haop.monitoring.feature import obstacle
-from haop.project import CONFIG, ENV, Project, pairing
-from haop.project.pairing import Pairing
+from haop.project import CONFIG, ENV, Project
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing
 
 
 def examine(project: Project, cluster: Cluster) -> ProtectionFacts:

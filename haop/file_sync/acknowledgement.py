@@ -6,8 +6,9 @@ from haop.cluster import Cluster
 from haop.file_sync import containers, sync_status
 from haop.file_sync.findings import printable
 from haop.file_sync.synced_mounts import KEPT_DAYS
-from haop.project import Project, pairing
+from haop.project import Project
 from haop.project.audit import record
+from haop.state.core import pairing
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
 

@@ -21,8 +21,9 @@ from haop.guard.config import image, time_scale
 from haop.model.application_report import FileSyncStatus, Obstacle
 from haop.model.config.sidecar import LINK
 from haop.peer.settings import RECORDS, link_of
-from haop.project import Project, pairing
-from haop.project.pairing import Stage
+from haop.project import Project
+from haop.state.core import pairing
+from haop.state.core.pairing import LINK_FOLDER, Stage
 from haop.system import package
 from haop.system.progress import Progress, Work
 from haop.system.waiting import wait_until
@@ -145,14 +146,14 @@ def _start(project: Project, docker: Containers, task: SyncTask, version: str) -
             file_workers.ensure_volume(docker, place.location, place.labels)
     labels = {_PROJECT: docker.project, "com.docker.compose.volume": _VOLUME, IDENTITY: docker.identity or ""}
     file_workers.ensure_volume(docker, store, labels)
-    link = str(project.records / pairing.FOLDER)
+    link = str(LINK_FOLDER.path(project.records))
     worker = file_workers.Worker(
         name=sync_status.container_name(project.spec.name),
         image=image()["image"],
         argv=("python3", "-PBu", "-m", "haop.follow.application.receiver"),
         capabilities=_CAPABILITIES,
         network="bridge",
-        writable={**mounted, store: STORE, link: f"{RECORDS}/{pairing.FOLDER}"},
+        writable={**mounted, store: STORE, link: f"{RECORDS}/{LINK_FOLDER.name}"},
         required=(chosen.folder, link),  # after a rename or a loss, the copy would go on in a new folder of root's
         environment={"PYTHONPATH": f"{STORE}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **time_scale()},
         version=version,

@@ -11,7 +11,7 @@ from haop.model.application_report import FilesReport, FileSyncStatus, Obstacle
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.project.pairing import Pairing, Stage
+from haop.state.core.pairing import Pairing, Stage
 
 OLD_SECONDS = 120  # four rounds
 _LONG_ROUND_SECONDS = 600  # the same limit while a round advances, as after a large upload

@@ -24,8 +24,8 @@ from haop.model.application_report import HeldDeletion, Obstacle
 from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.settings import RECORDS
-from haop.project import pairing
-from haop.project.pairing import Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Stage
 from haop.state.record import converted
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated

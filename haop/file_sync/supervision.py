@@ -31,8 +31,8 @@ from haop.file_sync.records import SYNC_SOCKET
 from haop.guard.config import image
 from haop.model.config.sidecar import LINK
 from haop.peer import channel
-from haop.project import pairing
-from haop.project.pairing import Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import PAIRING, Stage
 from haop.system.tolerance import tolerated
 
 _PAUSE_SECONDS = 3.0
@@ -43,7 +43,7 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
     """Run until the event is set."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
     name = sync_status.container_name(project.spec.name)
-    if not pairing.exists(project.records):
+    if not PAIRING.exists(project.records):
         until.wait(_PAUSE_SECONDS)
         return
     temporary.remove(docker.client, _daemon_name(cluster))

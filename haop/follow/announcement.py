@@ -2,10 +2,11 @@
 
 from haop.guard import application_stack
 from haop.monitoring import expected, planned_stop
-from haop.project import Project, guard_hold, pairing, planned_work
+from haop.project import Project, guard_hold, planned_work
 from haop.project.audit import record
-from haop.project.pairing import Pairing, Stage
 from haop.project.planned_work import NODES_STOPPED, PROMOTE, STACK_STOPPED
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 from haop.state.core.runtimes import METRICS_FOLDER
 
 _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}

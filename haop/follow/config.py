@@ -13,7 +13,8 @@ from haop.model.config.sidecar import SidecarContext
 from haop.model.service import Service
 from haop.model.settings import FOLLOWER
 from haop.peer.settings import PORT, RECORDS, LinkSettings
-from haop.project import CONFIG, ENV, pairing
+from haop.project import CONFIG, ENV
+from haop.state.core.pairing import LINK_FOLDER
 from haop.system import package
 
 SETTINGS = "link.json"  # among its secrets
@@ -49,7 +50,7 @@ class Link(LinkSettings):
             reaps=True,
             reloads=True,  # a restart would end the stream, and after a change of passwords it could not begin again
             environment={"HAOP_PEER": str(self.peer or ""), "HAOP_CODE": package.digest()[:12]},
-            writable_folders={pairing.FOLDER: f"{RECORDS}/{pairing.FOLDER}"},
+            writable_folders={LINK_FOLDER.name: f"{RECORDS}/{LINK_FOLDER.name}"},
             secrets={PurePosixPath(SETTINGS): json.dumps(settings), PurePosixPath("ca.crt"): context.authority},
         )
 

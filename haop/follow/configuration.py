@@ -7,7 +7,9 @@ from typing import Any, TypeAlias
 
 from haop.follow import stored
 from haop.peer.settings import TABLE
-from haop.project import CONFIG, ENV, Edit, Project, env_file, pairing, toml_text
+from haop.project import CONFIG, ENV, Edit, Project, env_file, toml_text
+from haop.state.core import pairing
+from haop.state.core.pairing import BASE_FILES, PEER_FILES
 
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 
@@ -17,14 +19,14 @@ _OWN = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("",
 
 def changes(project: Project) -> list[str]:
     """The names of the keys that the source has changed since they were last taken."""
-    return _changes(project, *(stored.read(project.records, name) for name in (pairing.BASE, pairing.THEIRS)))
+    return _changes(project, *(stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES)))
 
 
 def note_agreement(project: Project) -> None:
     """Once both machines have a value, it no longer counts as this one's own change."""
-    base, theirs = (stored.read(project.records, name) for name in (pairing.BASE, pairing.THEIRS))
+    base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if theirs and base != theirs and not _changes(project, base, theirs):
-        stored.write(project.records, pairing.BASE, theirs)
+        stored.write(project.records, BASE_FILES, theirs)
 
 
 def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:
@@ -65,13 +67,13 @@ class Pending:
         return Edit(CONFIG, partial(merged, self.base[CONFIG], theirs=self.theirs[CONFIG], skipped=skipped))
 
     def note_applied(self, project: Project) -> None:
-        stored.note_earlier_passwords(project.records, pairing.BASE, self.theirs)
-        stored.write(project.records, pairing.BASE, self.theirs)
+        stored.note_earlier_passwords(project.records, BASE_FILES, self.theirs)
+        stored.write(project.records, BASE_FILES, self.theirs)
 
 
 def pending(project: Project) -> Pending | None:
     """None if there is nothing to take."""
-    base, theirs = (stored.read(project.records, name) for name in (pairing.BASE, pairing.THEIRS))
+    base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if not (names := _changes(project, base, theirs)):
         return None
     parts = dict.fromkeys(filter(None, map(_part, _changed_keys(project, base, theirs))))

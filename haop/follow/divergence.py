@@ -7,10 +7,11 @@ from haop.follow import jobs
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.postgres import control
-from haop.project import Project, losses, pairing
-from haop.project.pairing import Divergence, Pairing, Position, Stage
+from haop.project import Project, losses
 from haop.runtimes.jobs import values
+from haop.state.core import pairing
 from haop.state.core.operations import SALVAGE
+from haop.state.core.pairing import Divergence, Pairing, Position, Stage
 
 
 def successor(project: Project) -> Position | None:
@@ -46,7 +47,7 @@ def save_wal(cluster: Cluster, own: Pairing, primary: Position) -> Divergence:
         found = max(parts, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
     engine.save_discarded_wal()
     span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
-    for folder in (SALVAGE.path(project)).glob(f"{found.node}-{found.timeline}-{span}-*"):
+    for folder in SALVAGE.path(project).glob(f"{found.node}-{found.timeline}-{span}-*"):
         found = replace(found, kept=f"{SALVAGE.in_project}/{folder.name}")
     if found.is_loss:
         losses.add(project, _loss(found, found.node, own.peer, found.kept))

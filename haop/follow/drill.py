@@ -14,9 +14,9 @@ from haop.model.lsn import Lsn
 from haop.model.service import DiskFacts
 from haop.model.text import size
 from haop.postgres import replication
-from haop.project import pairing
 from haop.project.audit import audited
 from haop.runtimes.jobs import StepFailed, values
+from haop.state.core import pairing
 from haop.system.progress import Progress
 
 # Without these the copy could not replay its WAL, or read its tables.

@@ -24,8 +24,9 @@ from haop.model.service import Endpoint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.peer import channel
 from haop.postgres.connection import Login
-from haop.project import pairing, planned_work
-from haop.project.pairing import BOOT_SECONDS, Contact, Pairing, Report, Stage
+from haop.project import planned_work
+from haop.state.core import pairing
+from haop.state.core.pairing import BASE_FILES, BOOT_SECONDS, CONTACT, PEER_FILES, Contact, Pairing, Report, Stage
 from haop.state.record import converted
 
 _LOG = logging.getLogger("haop.follow")
@@ -103,14 +104,14 @@ class Exchange:
             now = replace(self._known, at=time.time(), own=self._report(), is_decided=self.role != "undecided")
             if now.theirs and "copy_container" not in self._settings():
                 now = replace(now, theirs=replace(now.theirs, files=None))
-            pairing.write_contact(self._records, replace(now, peer=self.own().peer))
+            CONTACT.write(self._records, replace(now, peer=self.own().peer))
 
     def _logins(self, applied: Login) -> list[Login]:
         """A follower's node has the password that it has last replayed."""
         if not self.own().stage.has_one_node:
             return [applied]
         key = ADMIN_KEY if applied.user == ADMIN else "POSTGRES_PASSWORD"
-        newest = stored.variables(self._records, pairing.THEIRS).get(key, applied.password)
+        newest = stored.variables(self._records, PEER_FILES).get(key, applied.password)
         passwords = (newest, applied.password, *stored.earlier_passwords(self._records).get(key, ()))
         return [replace(applied, password=each) for each in dict.fromkeys(passwords)]
 
@@ -127,7 +128,7 @@ class Exchange:
             position=node.position if node else None,
             cloned=node.cloned if node else None,
             configuration=stored.digest(self._settings()["files"]),
-            known_configuration=stored.digest(stored.read(self._records, pairing.THEIRS)),
+            known_configuration=stored.digest(stored.read(self._records, PEER_FILES)),
             work=planned_work.noted(self._records),
             divergence=own.divergence,
             proved_at=own.proved_at,
@@ -162,12 +163,12 @@ class Exchange:
         with suppress(OSError), self._lock:
             if message["files"]:
                 if own.stage is Stage.FOLLOWER:
-                    stored.note_earlier_passwords(self._records, pairing.THEIRS, message["files"])
-                stored.write(self._records, pairing.THEIRS, message["files"])
+                    stored.note_earlier_passwords(self._records, PEER_FILES, message["files"])
+                stored.write(self._records, PEER_FILES, message["files"])
             if own.stage is Stage.FOLLOWER and theirs.services:
                 running_services.receive(self._records, theirs.services)
             if (own.stage, theirs.stage) == (Stage.SOURCE, Stage.FOLLOWER):  # for the day on which it follows that one
-                stored.write(self._records, pairing.BASE, stored.read(self._records, pairing.THEIRS))
+                stored.write(self._records, BASE_FILES, stored.read(self._records, PEER_FILES))
         self._note(theirs=theirs, seen_at=time.time(), problem=None)
         self.publish()
 

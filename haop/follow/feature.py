@@ -19,8 +19,9 @@ from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
 from haop.peer.settings import link_of
-from haop.project import CONFIG, Project, locks, pairing
-from haop.project.pairing import Pairing, Stage
+from haop.project import CONFIG, Project, locks
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

@@ -19,8 +19,9 @@ from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
 from haop.peer.settings import TABLE
-from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, pairing, toml_text
-from haop.project.pairing import Pairing
+from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, toml_text
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

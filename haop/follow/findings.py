@@ -16,8 +16,8 @@ from haop.model.server import version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
 from haop.postgres.observe import forks
-from haop.project.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
+from haop.state.core.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
 _REPORTS_SECONDS = 6  # the two positions are seconds apart, and a switch of the WAL segment adds 16 MB

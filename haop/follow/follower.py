@@ -21,9 +21,10 @@ from haop.model.service import State
 from haop.model.text import size
 from haop.operations import placement, render, sizing, status
 from haop.operations.apply import apply
-from haop.project import Project, data_version, pairing
+from haop.project import Project, data_version
 from haop.project.audit import audited
-from haop.project.pairing import Contact
+from haop.state.core import pairing
+from haop.state.core.pairing import Contact
 from haop.system.progress import Progress, Work
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until

@@ -16,7 +16,7 @@ from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, lacking
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.project import pairing
+from haop.state.core import pairing
 from haop.system.dialogue import Operator
 from haop.system.waiting import meanwhile, wait_until
 

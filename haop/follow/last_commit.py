@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 from haop.cluster import Cluster
 from haop.follow import jobs
-from haop.project import pairing
 from haop.runtimes.jobs import values
+from haop.state.core import pairing
 from haop.system.tolerance import tolerated
 
 

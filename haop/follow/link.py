@@ -29,8 +29,8 @@ from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.relay import CHUNK, relay
 from haop.peer.settings import PORT, RECORDS
-from haop.project import pairing
-from haop.project.pairing import Pairing, Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger("haop.follow")
@@ -110,7 +110,7 @@ class Link:
 
     async def _to_primary(self, reader: _Reader, writer: _Writer) -> None:
         with suppress(FileNotFoundError):
-            if (FOLLOWER_HOLD.path(self._records)).stat().st_mtime > time.time():
+            if FOLLOWER_HOLD.path(self._records).stat().st_mtime > time.time():
                 return
         own = self._exchange.own()
         if own.stage is Stage.SOURCE and not own.is_ended and (node := await asyncio.to_thread(self._exchange.observe)):

@@ -29,11 +29,12 @@ from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
 from haop.postgres import replication
-from haop.project import CONFIG, ENV, Edit, applied, pairing, toml_text, unfinished
+from haop.project import CONFIG, ENV, Edit, applied, toml_text, unfinished
 from haop.project.audit import audited
-from haop.project.pairing import Pairing, Stage
 from haop.runtimes.local.processes import port_holder
+from haop.state.core import pairing
 from haop.state.core.configuration import ADOPTION, ORIGINAL_COMPOSE_FILE
+from haop.state.core.pairing import CONTACT, LINK_FOLDER, PEER_FILES, Pairing, Stage
 from haop.system.progress import Progress
 
 _FILES = (
@@ -170,7 +171,7 @@ def admit(
         own = pairing.read(project.records) or Pairing(stage=Stage.SOURCE, peer=machine)
         if link and (not is_known or port != offer.port):
             cluster.runtime.remove(LINK)
-            pairing.write_contact(project.records, None)
+            CONTACT.write(project.records, None)
         own_certificate = channel.own_certificate(project.records)
         own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
         pairing.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
@@ -181,11 +182,11 @@ def admit(
         except Refused:
             if not link and applied.version(project) == version:
                 SYNCED_MOUNTS.write(project, None)
-                pairing.forget(project.records)
+                LINK_FOLDER.remove(project.records)
             raise
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}
     if not is_known:
-        stored.write(project.records, pairing.THEIRS, {})
+        stored.write(project.records, PEER_FILES, {})
     return Admission(certificate=own_certificate, term=own.term, files=files)
 
 

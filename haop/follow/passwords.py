@@ -18,8 +18,10 @@ from haop.model.settings import SUPERUSER
 from haop.operations.apply import saved
 from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection
-from haop.project import ENV, Edit, env_file, pairing, retired_passwords
+from haop.project import ENV, Edit, env_file, retired_passwords
 from haop.project.audit import record
+from haop.state.core import pairing
+from haop.state.core.pairing import PEER_FILES
 
 _LOG = logging.getLogger(__name__)
 _PURPOSES = ("MONITOR", "REPLICATION", "REWIND")
@@ -37,7 +39,7 @@ def lend_to_node(cluster: Cluster) -> None:
     if not contact or contact.is_silent or (contact.own.position and contact.own.position.is_streaming):
         return
     own = cluster.secrets.values
-    lines = _passfile_lines({**own, **stored.variables(project.records, pairing.THEIRS)})
+    lines = _passfile_lines({**own, **stored.variables(project.records, PEER_FILES)})
     was_changed = lines != _passfile_lines(own) or bool(stored.earlier_passwords(project.records))
     if was_changed and cluster.runtime.state(name).state is State.RUNNING:
         argv = ("sh", "-c", _PREPEND, "sh", LINK_ADDRESS.host)

@@ -19,10 +19,10 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.service import State
 from haop.operations import outage, status, up
 from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, load, losses, pairing
+from haop.project import Project, config_file, intent, load, losses
 from haop.project.audit import audited
-from haop.project.pairing import Contact, Pairing, Stage
-from haop.state.core import replacement
+from haop.state.core import pairing, replacement
+from haop.state.core.pairing import Contact, Pairing, Stage
 from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS, Progress
 

@@ -24,8 +24,9 @@ from haop.model.status import Reachable
 from haop.operations import desired_configuration
 from haop.peer import channel
 from haop.peer.settings import link_of
-from haop.project import Project, data_version, pairing
-from haop.project.pairing import Pairing, Stage
+from haop.project import Project, data_version
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 
 CHECK_SECONDS = 20.0
 

@@ -86,3 +86,10 @@ REPLACED_FILE = Record(
     deleted=Deleted.BY_USER,
     secret=True,
 )
+EARLIER_PASSWORDS = Record(
+    "link/earlier_passwords.json",
+    dict[str, list[str]],
+    about="The source's last five passwords for each key of `.env`.",
+    deleted=Deleted.WITH_PAIRING,
+    secret=True,
+)

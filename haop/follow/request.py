@@ -14,8 +14,8 @@ from haop.follow.application.setup import renew_images
 from haop.model.hint import Hint
 from haop.operations import status
 from haop.operations.status import Assessment
-from haop.project import pairing
-from haop.project.pairing import Pairing, Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 from haop.system.dialogue import Operator
 
 

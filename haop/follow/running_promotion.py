@@ -22,7 +22,7 @@ def announced(records: Path) -> Iterator[None]:
 
 def exists(records: Path) -> bool:
     try:
-        with (PROMOTE_LOCK.path(records)).open("rb") as file:
+        with PROMOTE_LOCK.path(records).open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except OSError as error:
         return isinstance(error, BlockingIOError)

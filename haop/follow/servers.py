@@ -15,7 +15,7 @@ from haop.model.service import Endpoint
 from haop.model.settings import FOLLOWER
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection, Login, open_connection, query
-from haop.project.pairing import Pairing, Position, Stage
+from haop.state.core.pairing import Pairing, Position, Stage
 
 _DROP_OTHERS = (
     "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND plugin IS NULL"

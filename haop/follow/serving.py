@@ -21,7 +21,8 @@ from haop.operations import desired_configuration
 from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
-from haop.project import ENV, Project, pairing
+from haop.project import ENV, Project
+from haop.state.core import pairing
 from haop.system.clock import scaled
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress

@@ -37,12 +37,13 @@ from haop.operations import desired_configuration, placement, status
 from haop.operations.apply import apply
 from haop.peer import channel
 from haop.peer.settings import PORT, TABLE, link_of
-from haop.project import CONFIG, ENV, STATE, Edit, identity, load, location, pairing, records_of, toml_text
+from haop.project import CONFIG, ENV, STATE, Edit, identity, load, location, records_of, toml_text
 from haop.project.audit import audited
-from haop.project.pairing import Pairing, Stage
 from haop.project.records import is_new_home
 from haop.runtimes.compose import applied_volume, bundle, preflight
+from haop.state.core import pairing
 from haop.state.core.configuration import ADOPTION
+from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.state.core.runtimes import NODE_FOLDERS
 from haop.state.record import converted
 from haop.system.dialogue import Operator
@@ -120,7 +121,7 @@ def write_project(chosen: Plan, progress: Progress) -> None:
         image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         files.write(chosen.offer, chosen.place, files.with_image(chosen.text, image), own)
         base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
-        stored.write(chosen.place.root / STATE, pairing.BASE, base)
+        stored.write(chosen.place.root / STATE, BASE_FILES, base)
     elif not pairing.read(records := records_of(chosen.place.root)):
         pairing.write(records, own)
 
@@ -376,7 +377,7 @@ def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
         admitted = converted(
             remote.ask(request | {"port": chosen.place.source.port, "peer_port": link.port}, report), Admission
         )
-    stored.write(records, pairing.THEIRS, admitted.files)
+    stored.write(records, PEER_FILES, admitted.files)
     if (before := pairing.read(records)) and before.peer_certificate != admitted.certificate:
         running_services.forget_source(records)
     facts = {"peer_certificate": admitted.certificate, "term": admitted.term, "url": remote.url}

@@ -4,49 +4,48 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 
-from haop.project import ENV, env_file, pairing
-from haop.system import state_file
+from haop.follow.records import EARLIER_PASSWORDS
+from haop.project import ENV, env_file
+from haop.state.record import Record
 
-_EARLIER = "earlier_passwords.json"
 _MOST_EARLIER = 5
 
 
-def read(records: Path, name: str) -> dict[str, str]:
+def read(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:
     """The texts by their file names; none if they are not stored."""
-    with suppress(FileNotFoundError, ValueError):
-        return dict(json.loads((records / pairing.FOLDER / name).read_bytes()))
-    return {}
+    return record.read(records) or {}
 
 
-def write(records: Path, name: str, files: Mapping[str, str]) -> None:
-    if files != read(records, name):
-        state_file.replace(records / pairing.FOLDER / name, json.dumps(files), mode=0o600)
+def write(records: Path, record: Record[dict[str, str]], files: Mapping[str, str]) -> None:
+    if files != read(records, record):
+        record.write(records, dict(files))
 
 
-def variables(records: Path, name: str) -> dict[str, str]:
-    return env_file.values(read(records, name).get(ENV, ""))
+def variables(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:
+    return env_file.values(read(records, record).get(ENV, ""))
 
 
 def earlier_passwords(records: Path) -> dict[str, list[str]]:
     """By key, what the source's `.env` had before, the newest first. A follower's data may still have any of them."""
-    with suppress(FileNotFoundError, ValueError):
-        return dict(json.loads((records / pairing.FOLDER / _EARLIER).read_bytes()))
-    return {}
+    return EARLIER_PASSWORDS.read(records) or {}
 
 
-def note_earlier_passwords(records: Path, name: str, files: Mapping[str, str]) -> None:
-    """Before these files of the source replace the stored ones of that name."""
-    present, known = env_file.values(files.get(ENV, "")), earlier_passwords(records)
-    changed = {
-        key: [*dict.fromkeys((password, *known.get(key, ())))][:_MOST_EARLIER]
-        for key, password in variables(records, name).items()
+def note_earlier_passwords(records: Path, record: Record[dict[str, str]], files: Mapping[str, str]) -> None:
+    """Remember the passwords in `record` that the source's new `files` are about to replace."""
+    present = env_file.values(files.get(ENV, ""))
+    replaced = {
+        key: password
+        for key, password in variables(records, record).items()
         if is_role_password(key) and present.get(key, password) != password
     }
-    if changed:
-        state_file.replace(records / pairing.FOLDER / _EARLIER, json.dumps(known | changed), mode=0o600)
+    if replaced:
+        with EARLIER_PASSWORDS.locked(records):  # both the link and commands add some
+            known = earlier_passwords(records)
+            for key, password in replaced.items():
+                known[key] = [*dict.fromkeys((password, *known.get(key, ())))][:_MOST_EARLIER]
+            EARLIER_PASSWORDS.write(records, known)
 
 
 def is_role_password(key: str) -> bool:

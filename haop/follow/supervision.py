@@ -26,9 +26,10 @@ from haop.model.service import State
 from haop.model.status import Reachable
 from haop.peer import channel
 from haop.postgres import control
-from haop.project import guard_hold, locks, pairing, unfinished
+from haop.project import guard_hold, locks, unfinished
 from haop.project.audit import audited, record
-from haop.project.pairing import Divergence, Pairing, Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Divergence, Pairing, Stage
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.unreplicated.findings import for_switchover

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 
 from haop.model.finding import Finding, Severity
 from haop.peer.settings import link_of
-from haop.project import Project, locks, pairing
-from haop.project.pairing import Stage
+from haop.project import Project, locks
 from haop.project.unfinished import Unfinished, in_progress, interrupted
+from haop.state.core import pairing
+from haop.state.core.pairing import Stage
 
 _OWN = frozenset({"follow", "promote"})
 

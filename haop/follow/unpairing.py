@@ -8,7 +8,6 @@ from functools import partial
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
-from haop.file_sync.records import SYNCED_MOUNTS
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
@@ -16,9 +15,12 @@ from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
 from haop.postgres import replication
-from haop.project import CONFIG, Edit, Project, config_file, pairing, toml_text
+from haop.project import CONFIG, Edit, Project, config_file, toml_text
 from haop.project.audit import audited
-from haop.project.pairing import Pairing, Report, Stage
+from haop.state import declarations
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Report, Stage
+from haop.state.record import Deleted
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -75,8 +77,7 @@ def after_deletion(project: Project) -> None:
 
 def _forget(project: Project) -> None:
     config_file.save_edits(replace(project, edits=(_WITHOUT_TABLE,)))
-    SYNCED_MOUNTS.write(project, None)
-    pairing.forget(project.records)
+    declarations.delete(project, Deleted.WITH_PAIRING)
 
 
 def _tell(project: Project, own: Pairing) -> bool:

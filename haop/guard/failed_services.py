@@ -10,10 +10,10 @@ from collections.abc import Collection
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.problems import Problems, describe_error
-from haop.project import Project, guard_hold, locks, pairing
+from haop.project import Project, guard_hold, locks
 from haop.project.audit import record
-from haop.project.pairing import Stage
-from haop.state.core import replacement
+from haop.state.core import pairing, replacement
+from haop.state.core.pairing import Stage
 from haop.system.clock import scaled
 
 _RETRY_SECONDS = 10.0

@@ -2,8 +2,9 @@
 
 import time
 
-from haop.project import Project, pairing
-from haop.project.pairing import BOOT_SECONDS, Stage
+from haop.project import Project
+from haop.state.core import pairing
+from haop.state.core.pairing import BOOT_SECONDS, Stage
 from haop.state.record import Damaged
 
 _FRESH_SECONDS = 3.0  # a contact that is older was written before a reboot

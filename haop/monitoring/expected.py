@@ -8,9 +8,10 @@ from dataclasses import dataclass
 
 from haop import catalogue
 from haop.model.finding import Finding
-from haop.project import Project, guard_hold, pairing, planned_work
-from haop.project.pairing import Stage
+from haop.project import Project, guard_hold, planned_work
 from haop.project.planned_work import PROMOTE, STACK_STOPPED
+from haop.state.core import pairing
+from haop.state.core.pairing import Stage
 
 _OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
 _RESTARTS = {STACK_STOPPED, "up", "restart"}

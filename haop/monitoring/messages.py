@@ -12,8 +12,8 @@ from haop.model.text import elapsed, one_line, shortened
 from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, SOURCE_LOST, TEST, Alert, alert_of
 from haop.monitoring.observation import Observation
 from haop.project import Event
-from haop.project.pairing import PROMOTED_ALONE
 from haop.project.planned_work import PROMOTE
+from haop.state.core.pairing import PROMOTED_ALONE
 
 TEST_ACTION = "notify test"
 FAILED_FAILOVER = "guard failover", "failed"

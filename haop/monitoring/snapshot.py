@@ -36,8 +36,9 @@ from haop.pooler import feature as pooler
 from haop.postgres import examine, observe, stats
 from haop.postgres.connection import BoundedConnection, Unanswered, opened, statement_failure
 from haop.postgres.stats import ServerStats
-from haop.project import Event, guard_hold, pairing
-from haop.project.pairing import Contact, Stage
+from haop.project import Event, guard_hold
+from haop.state.core import pairing
+from haop.state.core.pairing import Contact, Stage
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS = 2.0

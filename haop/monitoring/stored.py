@@ -28,7 +28,7 @@ def state(cluster: Cluster) -> Any:
                     Service(name=name, script="monitoring.sh", user=USER, port=0, listens_on=0), "state"
                 )
             )
-        return json.loads((NOTIFIER_STATE.path(cluster.project)).read_text(encoding="utf-8"))
+        return json.loads(NOTIFIER_STATE.path(cluster.project).read_text(encoding="utf-8"))
     return {}
 
 

@@ -18,7 +18,8 @@ from haop.move import adopted_service, configuration, image, services
 from haop.move.checks import primary_of, require_destination
 from haop.operations import declared
 from haop.operations.init import InitOptions, hosts_spec, require_room, write_project
-from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, pairing, toml_text
+from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, toml_text
+from haop.state.core import pairing
 from haop.system import state_file
 from haop.system.progress import Progress
 

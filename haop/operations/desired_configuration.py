@@ -18,8 +18,9 @@ from haop.model.authentication import ADMIN_KEY
 from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.project import CONFIG, ENV, Edit, Project, data_version, differences, identity, loading, pairing
+from haop.project import CONFIG, ENV, Edit, Project, data_version, differences, identity, loading
 from haop.project.names import ID_KEY
+from haop.state.core.pairing import PAIRING
 
 _REWRITE = "for the applied version, move {} away and run haop join"
 _ONLY_UNDO = Hint("only haop adopt --undo ends the adoption", "adopt")
@@ -169,7 +170,7 @@ def _identity_facts(opened: Project, written: Project) -> Iterator[_Fact]:
 
 
 def _pairing_facts(opened: Project, written: Project) -> Iterator[_Fact]:
-    is_paired = pairing.exists(opened.records)
+    is_paired = PAIRING.exists(opened.records)
     if is_paired and opened.spec.has_link and not written.spec.has_link:
         message = f"{CONFIG} has no [follow], but the cluster keeps its relation to the other machine"
         yield _Fact(

@@ -10,10 +10,11 @@ from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations import desired_configuration
-from haop.project import Project, guard_hold, intent, losses, moved, pairing
+from haop.project import Project, guard_hold, intent, losses, moved
 from haop.project.audit import audited
-from haop.project.pairing import Stage
 from haop.state import declarations
+from haop.state.core import pairing
+from haop.state.core.pairing import Stage
 from haop.state.record import Deleted
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

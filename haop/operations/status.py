@@ -22,8 +22,9 @@ from haop.model.part import Part
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.operations import desired_configuration, lost_state_directory
-from haop.project import losses, pairing, unfinished
-from haop.project.pairing import Contact
+from haop.project import losses, unfinished
+from haop.state.core import pairing
+from haop.state.core.pairing import Contact
 from haop.state.record import Damaged
 from haop.system.waiting import in_background
 

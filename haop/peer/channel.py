@@ -10,10 +10,10 @@ from typing import Any
 
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.service import Endpoint
-from haop.project import pairing
-from haop.system import state_file
+from haop.state.core import pairing
+from haop.state.core.pairing import LINK_CERTIFICATE, LINK_FOLDER, LINK_KEY
+from haop.system import mirror, state_file
 
-OWN = "own"  # the name of this machine's certificate and key
 CONNECT_SECONDS = 5.0
 LONGEST_LINE = 2**24
 
@@ -22,8 +22,10 @@ def own_certificate(records: Path) -> str:
     """This machine's certificate; it is created if it is missing."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
 
-    state_file.make_folder(folder := records / pairing.FOLDER, mode=0o700)
-    return certificates.self_signed(folder, OWN)
+    state_file.make_folder(folder := LINK_FOLDER.path(records), mode=0o700)
+    certificate = certificates.self_signed(folder, LINK_CERTIFICATE.path(records).stem)
+    mirror.follow(folder)
+    return certificate
 
 
 def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLContext:
@@ -32,7 +34,7 @@ def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLCont
     context.minimum_version, context.check_hostname = ssl.TLSVersion.TLSv1_3, False
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=peer_certificate)
-    context.load_cert_chain(records / pairing.FOLDER / f"{OWN}.crt", records / pairing.FOLDER / f"{OWN}.key")
+    context.load_cert_chain(LINK_CERTIFICATE.path(records), LINK_KEY.path(records))
     if is_server:
         context.num_tickets = 0
     return context

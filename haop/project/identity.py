@@ -3,16 +3,16 @@
 `.env` names the cluster, but that file can be lost, or overwritten from another machine. The home knows its folder.
 """
 
-import json
 import os
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from haop.model.config import reading
-from haop.project import pairing, placement, records
+from haop.project import placement, records
 from haop.project.names import CONFIG, ENV, ID_KEY, STATE
 from haop.state.core.configuration import APPLIED, PROJECT_FOLDER
+from haop.state.core.pairing import BASE_FILES, PEER_FILES
 from haop.state.record import Folders
 
 
@@ -98,11 +98,8 @@ def is_peer(home: Path, identity: str | None) -> bool:
     """Whether this is the ID of the cluster that this one follows, or that follows it."""
     if not identity or identity == home.name:
         return False
-    for name in (pairing.THEIRS, pairing.BASE):
-        with suppress(OSError, ValueError, LookupError, TypeError):
-            if cluster_id(json.loads((home / pairing.FOLDER / name).read_bytes())[ENV].encode()) == identity:
-                return True
-    return False
+    stored = (record.read_if_intact(home) or {} for record in (PEER_FILES, BASE_FILES))
+    return any(cluster_id(files.get(ENV, "").encode(errors="replace")) == identity for files in stored)
 
 
 def release(root: Path) -> None:

@@ -13,11 +13,12 @@ from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
-from haop.project import command_only_keys, identity, location, pairing
+from haop.project import command_only_keys, identity, location
 from haop.project import placement as placements
 from haop.project.base import Edit, Project
 from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV
 from haop.state import legacy
+from haop.state.core import pairing
 from haop.state.core.configuration import PLACEMENT, Placement
 
 

@@ -8,28 +8,24 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from haop.project import Project, locks, pairing
-from haop.system import state_file
+from haop.project import Project, locks
+from haop.state.core.pairing import PLANNED_WORK
 from haop.system.clock import SYSTEM_CLOCK
 
 # Any other note is the name of a command that stops or starts the primary.
 PROMOTE, STACK_STOPPED, NODES_STOPPED = "promote", "stack stopped", "nodes stopped"
-_FILE = f"{pairing.FOLDER}/planned-work"
 _VALID_SECONDS = 45.0  # for a restart of the guard, or for the start of the primary after that of its container
 
 
 def note(records: Path, work: str | None) -> None:
     with suppress(OSError):  # then the work raises alerts
-        if work:
-            state_file.replace(records / _FILE, work, durable=False)
-        else:
-            (records / _FILE).unlink(missing_ok=True)
+        PLANNED_WORK.write(records, work or None)
 
 
 def noted(records: Path) -> str | None:
     with suppress(OSError, ValueError):
-        if abs(time.time() - (records / _FILE).stat().st_mtime) < _VALID_SECONDS:
-            return (records / _FILE).read_text(encoding="utf-8")
+        if abs(time.time() - PLANNED_WORK.path(records).stat().st_mtime) < _VALID_SECONDS:
+            return PLANNED_WORK.read(records)
     return None
 
 

@@ -98,7 +98,7 @@ def _is_original(folder: Path, project: Project) -> bool:
         return False
     try:
         other = peek(folder)
-        if not (other and (other.home or other.spec.hosts or (NODE_FOLDERS.path(other)).is_dir())):
+        if not (other and (other.home or other.spec.hosts or NODE_FOLDERS.path(other).is_dir())):
             return False
         return not {*_resources(other)}.isdisjoint(_resources(project))
     except BadConfiguration:
@@ -116,7 +116,7 @@ def _resources(project: Project) -> Iterator[Path | str | int]:
     yield from project.spec.application.volumes.values()
     yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
     yield from ((NODE_FOLDERS.path(project) / node.name / "data").resolve() for node in project.spec.nodes)
-    for path in (PROCESS_FOLDER.path(project)).glob("*.json"):
+    for path in PROCESS_FOLDER.path(project).glob("*.json"):
         with suppress(FileNotFoundError, KeyError, ValueError):
             process = json.loads(path.read_bytes())
             if pids.is_running(process["pid"], process["identity"]):

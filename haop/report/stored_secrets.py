@@ -6,8 +6,9 @@ from pathlib import Path
 
 from haop.adoption.records import AGREED_PASSWORDS
 from haop.follow import stored
-from haop.project import CONFIG, ENV, pairing
+from haop.project import CONFIG, ENV
 from haop.report import configuration
+from haop.state.core.pairing import BASE_FILES, PEER_FILES
 from haop.state.core.passwords import HELD_PASSWORDS, RETIRED_PASSWORDS, SUPERUSER_PASSWORDS
 
 _DAMAGED = (OSError, ValueError, TypeError)
@@ -21,7 +22,7 @@ def read(records: Path) -> Iterator[str]:
     with suppress(*_DAMAGED):
         for passwords in stored.earlier_passwords(records).values():
             yield from map(str, passwords)
-    for name in (pairing.THEIRS, pairing.BASE):
+    for name in (PEER_FILES, BASE_FILES):
         with suppress(*_DAMAGED):
             files = stored.read(records, name)
             yield from configuration.secrets(configuration.parse(str(files.get(CONFIG, ""))), files.get(ENV, ""))

@@ -14,9 +14,10 @@ from haop.model.hint import Hint
 from haop.model.server import version
 from haop.operations import desired_configuration, render, restart, status, switchover, up
 from haop.postgres.connection import connected
-from haop.project import config_file, pairing
+from haop.project import config_file
 from haop.project.audit import audited
 from haop.runtimes.jobs import StepFailed
+from haop.state.core import pairing
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, records
 from haop.upgrade.conversion import Conversion, Target

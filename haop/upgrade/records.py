@@ -8,7 +8,8 @@ from enum import StrEnum
 from shlex import quote
 
 from haop.model.hint import Hint
-from haop.project import Project, pairing
+from haop.project import Project
+from haop.state.core import pairing
 from haop.state.record import Deleted, Record
 
 MINOR_REMEDY = Hint("complete the upgrade: haop up; haop upgrade", "up")

@@ -26,7 +26,7 @@ from haop.follow.application import coverage, running_services
 from haop.follow.files import specification
 from haop.model.application_report import Image, RunningService, ServicesReport
 from haop.monitoring.alerts import alert_of
-from haop.project.pairing import Stage
+from haop.state.core.pairing import Stage
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]
 

@@ -17,8 +17,8 @@ from haop.follow import promotion_plan
 from haop.follow.application import lease
 from haop.follow.promotion_plan import Plan, Way
 from haop.follow.records import CONSENT_TO_START, Consent
-from haop.project import pairing
-from haop.project.pairing import Pairing, Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 from haop.system.waiting import wait_until
 from tests.clock import FakeClock
 from tests.observed import haop_toml

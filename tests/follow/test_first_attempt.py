@@ -6,7 +6,9 @@ import pytest
 
 from haop.follow import findings, stored
 from haop.postgres import roles
-from haop.project import ENV, env_file, pairing, toml_text
+from haop.project import ENV, env_file, toml_text
+from haop.state.core import pairing
+from haop.state.core.pairing import PEER_FILES
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -98,9 +100,9 @@ def test_emergency_with_a_stopped_node_whose_wal_has_unknown_limits_and_password
     wal, copy = f"{old.project.spec.layout.data}/pg_wal", follower.folder.parent / "wal"
     stacks.docker("cp", f"{source.container(primary)}:{wal}", str(copy))
     stacks.docker("cp", f"{copy}/.", f"{follower.container('db1')}:{wal}")
-    theirs = stored.read(records, pairing.THEIRS)
+    theirs = stored.read(records, PEER_FILES)
     unfit = with_parameters(theirs["haop.toml"], shared_buffers="8000GB", shared_preload_libraries="only_there")
-    stored.write(records, pairing.THEIRS, {**theirs, "haop.toml": unfit})
+    stored.write(records, PEER_FILES, {**theirs, "haop.toml": unfit})
 
     done = follower.try_haop("promote", "--accept-loss", answer="y")
     said = " ".join((done.stdout + done.stderr).split())

@@ -9,8 +9,9 @@ from haop.follow import configuration, hand_over, last_changes, promotion, promo
 from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import Plan, Way
 from haop.model.application_report import FileSyncStatus
-from haop.project import CONFIG, ENV, config_file, load, pairing, toml_text
-from haop.project.pairing import Pairing, Stage
+from haop.project import CONFIG, ENV, config_file, load, toml_text
+from haop.state.core import pairing
+from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.system.progress import NO_PROGRESS
 from tests import support
 
@@ -76,8 +77,8 @@ def test_service_that_cannot_be_created_costs_neither_promotion_nor_durability(c
     text = toml_text.with_key(text, "endpoint", "port", 6400)
     if has_setting:
         text = toml_text.with_key(text, "postgres.parameters", "work_mem", "9MB")
-    stored.write(project.records, pairing.BASE, {CONFIG: project.config, ENV: project.text(ENV)})
-    stored.write(project.records, pairing.THEIRS, {CONFIG: text, ENV: project.text(ENV)})
+    stored.write(project.records, BASE_FILES, {CONFIG: project.config, ENV: project.text(ENV)})
+    stored.write(project.records, PEER_FILES, {CONFIG: text, ENV: project.text(ENV)})
     monkeypatch.setattr(last_changes, "_apply", apply)
     changes = configuration.pending(project)
     result = last_changes._apply_what_starts(cluster, changes, changes.parts, NO_PROGRESS)

@@ -13,8 +13,8 @@ from haop.follow import serving
 from haop.follow.application import reporting, running_services, service_images, stale_services, starting
 from haop.follow.promotion_plan import Plan, Way
 from haop.model.application_report import RunningService, ServicesReport
-from haop.project import pairing
-from haop.project.pairing import Pairing, Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing, Stage
 from haop.system.progress import NO_PROGRESS
 from tests.compose.stacks import docker
 from tests.conftest import require_compose

@@ -16,7 +16,7 @@ from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 pytestmark = pytest.mark.timeout(1200)
 
 SET_UP = [
-    "before haop.project.pairing.write",
+    "before haop.state.core.pairing.write",
     "after haop.follow.files.write",
     "after create containers",
     "after let .* admit",

@@ -13,8 +13,9 @@ from haop.follow import configuration, passwords, running_promotion, stored
 from haop.follow.exchange import Exchange
 from haop.postgres import roles
 from haop.postgres.accounts import Accounts
-from haop.project import CONFIG, ENV, pairing
-from haop.project.pairing import Pairing, Stage
+from haop.project import CONFIG, ENV
+from haop.state.core import pairing
+from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.state.core.passwords import HELD_PASSWORDS
 
 pytestmark = pytest.mark.quick
@@ -57,8 +58,8 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
     monkeypatch.setattr(of_application.sessions, "on_primary", nullcontext)
     monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
     for password in env:
-        stored.note_earlier_passwords(tmp_path, pairing.THEIRS, files(password))
-        stored.write(tmp_path, pairing.THEIRS, files(password))
+        stored.note_earlier_passwords(tmp_path, PEER_FILES, files(password))
+        stored.write(tmp_path, PEER_FILES, files(password))
     if held:
         (tmp_path / "secrets").mkdir()
         (tmp_path / HELD_PASSWORDS).write_text(json.dumps({"shop": held}))
@@ -74,8 +75,8 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
 
 def test_former_source_takes_the_password_of_a_role_although_it_has_changed_that_itself(tmp_path):
     pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="second"))
-    stored.write(tmp_path, pairing.BASE, files("a"))
-    stored.write(tmp_path, pairing.THEIRS, files("c"))
+    stored.write(tmp_path, BASE_FILES, files("a"))
+    stored.write(tmp_path, PEER_FILES, files("c"))
     changes = configuration.pending(SimpleNamespace(records=tmp_path, config="", text=files("b").get))
     assert changes.variables.change(files("b")[ENV]) == "DATABASE_PASSWORD=c\nREDIS_PASSWORD=b\n"
 

@@ -12,7 +12,7 @@ import pytest
 from haop.guard import failed_services
 from haop.model.service import State
 from haop.operations import status
-from haop.project import pairing
+from haop.state.core import pairing
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support

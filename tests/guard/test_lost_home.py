@@ -4,7 +4,8 @@ import shutil
 
 import pytest
 
-from haop.project import guard_hold, pairing
+from haop.project import guard_hold
+from haop.state.core import pairing
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

@@ -17,9 +17,10 @@ from haop.monitoring import container, expected, messages, planned_stop
 from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.snapshot import SlowMetrics, Snapshot
 from haop.operations.status import Assessment
-from haop.project import guard_hold, locks, pairing, planned_work
-from haop.project.pairing import Contact, Divergence, Pairing, Position, Report, Stage
+from haop.project import guard_hold, locks, planned_work
 from haop.project.planned_work import PROMOTE, STACK_STOPPED
+from haop.state.core import pairing
+from haop.state.core.pairing import CONTACT, Contact, Divergence, Pairing, Position, Report, Stage
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support
@@ -44,7 +45,7 @@ def machine(folder):
 
     def in_stage(stage, theirs, **facts):
         pairing.write(project.records, Pairing(stage=stage, peer="other"))
-        pairing.write_contact(project.records, contact_of(stage, theirs, **facts))
+        CONTACT.write(project.records, contact_of(stage, theirs, **facts))
         spec = replace(project.spec, sidecars={Link.name: Link()})
         return replace(project, spec=spec.as_follower() if stage.has_one_node else spec)
 
@@ -82,7 +83,7 @@ def test_restart_is_announced_until_the_primary_answers(machine):
     announcement.renew(project)
     assert alerted(project) == REAL | {"unreachable", "addon-down"}
     contact = pairing.contact(project.records)
-    pairing.write_contact(project.records, replace(contact, own=replace(contact.own, position=AT)))
+    CONTACT.write(project.records, replace(contact, own=replace(contact.own, position=AT)))
     announcement.renew(project)
     assert alerted(project) == CODES
 

@@ -9,9 +9,9 @@ from haop.cluster import adopted_volume
 from haop.guard import application_stack
 from haop.guard.records import STOPPED_WITH_STACK
 from haop.model.service import ServiceState, State
-from haop.project import load, pairing
-from haop.project.pairing import Pairing, Stage
-from haop.state.core import replacement
+from haop.project import load
+from haop.state.core import pairing, replacement
+from haop.state.core.pairing import Pairing, Stage
 from tests import support
 
 

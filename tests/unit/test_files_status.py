@@ -17,8 +17,8 @@ from haop.monitoring.alerts import alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
 from haop.peer import channel
-from haop.project import pairing
-from haop.project.pairing import Contact, Pairing, Position, Report, Stage
+from haop.state.core import pairing
+from haop.state.core.pairing import Contact, Pairing, Position, Report, Stage
 
 NOW = 10_000
 FRESH = FileSyncStatus(term=1, since=0, copied_at=NOW - 30, source_time=86400)

@@ -11,7 +11,7 @@ import pytest
 from haop.errors import Refused
 from haop.follow import configuration, divergence, findings, roles
 from haop.follow.remote import Remote
-from haop.project.pairing import Contact, Pairing, Position, Report, Stage
+from haop.state.core.pairing import Contact, Pairing, Position, Report, Stage
 
 AT = Position(system="1", version=180001, timeline=1, lsn=2**26, is_streaming=True)
 BASE = '[cluster]\nname = "shop"\ndurability = "async"\n\n[postgres.parameters]\nwork_mem = "4MB"\n'

@@ -13,7 +13,9 @@ import pytest
 from haop.engines import discarded_wal
 from haop.guard.failed_services import has_its_role
 from haop.guard.other_machine import OtherMachine
-from haop.project import applied, pairing
+from haop.project import applied
+from haop.state.core import pairing
+from haop.state.core.pairing import LINK_FOLDER
 from haop.system import mirror, state_file
 from haop.system.files import shipped
 
@@ -95,10 +97,10 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
 
 def test_a_guard_that_has_lost_its_relation_does_not_act_but_one_whose_relation_has_ended_does(home):
     project = SimpleNamespace(records=home, spec=SimpleNamespace(follows=False, has_link=True))
-    (home / pairing.FOLDER).mkdir()
+    LINK_FOLDER.path(home).mkdir()
     assert "is missing" in OtherMachine(project).why_wait()
     assert not has_its_role(project)
-    pairing.forget(home)
+    LINK_FOLDER.remove(home)
     assert (OtherMachine(project).why_wait(), has_its_role(project)) == (None, True)
 
 

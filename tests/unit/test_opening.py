@@ -9,7 +9,7 @@ import pytest
 from haop.errors import Refused
 from haop.operations import desired_configuration
 from haop.operations.init import write_project
-from haop.project import (  # fmt: skip
+from haop.project import (
     CONFIG,
     ENV,
     Edit,
@@ -22,13 +22,13 @@ from haop.project import (  # fmt: skip
     loading,
     migration,
     moved,
-    pairing,
     placement,
     project_folder,
     toml_text,
 )
-from haop.project.pairing import Pairing, Stage
+from haop.state.core import pairing
 from haop.state.core.move import Departure
+from haop.state.core.pairing import LINK_FOLDER, PEER_FILES, Pairing, Stage
 
 TOML = """[cluster]
 name = "{name}"
@@ -137,7 +137,7 @@ def test_copy_with_another_name_does_not_act_on_the_original(started, folder):
 def test_follower_ignores_the_files_of_its_source(started, knows_folder):
     project, theirs = load(started("second", "[follow]\n")), files("first", "id-first")
     pairing.write(project.records, Pairing(stage=Stage.FOLLOWER, peer="first"))
-    (project.records / pairing.FOLDER / pairing.THEIRS).write_text(json.dumps(theirs))
+    (LINK_FOLDER.path(project.records) / PEER_FILES).write_text(json.dumps(theirs))
     if not knows_folder:
         project_folder.remember(project, None)
     overwrite(project.root, theirs)

@@ -18,7 +18,7 @@ from haop.follow import unpairing
 from haop.guard import actions
 from haop.operations import post_restore
 from haop.pooler import feature as pooler
-from haop.project.pairing import Stage
+from haop.state.core.pairing import Stage
 from haop.system import tolerance
 from haop.system.tolerance import tolerated
 

@@ -21,7 +21,7 @@ from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 from haop.operations.status import Assessment
-from haop.project.pairing import Contact, Stage
+from haop.state.core.pairing import Contact, Stage
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
 HEALTH_STYLES = {Health.HEALTHY: "bold green", Health.DEGRADED: "bold yellow"}

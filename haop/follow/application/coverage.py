@@ -20,8 +20,8 @@ from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.peer.settings import TABLE, link_of
-from haop.project import CONFIG, Project, pairing
-from haop.project.pairing import Pairing, Stage
+from haop.project import CONFIG, Project
+from haop.state.core.pairing import PEER_FILES, Pairing, Stage
 from haop.system.tolerance import tolerated
 
 NOT_COPIED = "files-not-copied"
@@ -130,6 +130,6 @@ def _missing_images(project: Project, found: Survey) -> list[str]:
 def their_exclude(project: Project) -> list[str]:
     """The entries of `[follow] exclude` on the other machine."""
     with suppress(ValueError, LookupError, TypeError):
-        table = reading.parse(stored.read(project.records, pairing.THEIRS)[CONFIG])[TABLE]
+        table = reading.parse(stored.read(project.records, PEER_FILES)[CONFIG])[TABLE]
         return [str(each).rstrip("/") for each in table["exclude"]]
     return []

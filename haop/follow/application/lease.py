@@ -11,7 +11,7 @@ from haop.application import stopping
 from haop.errors import HaopError, Refused
 from haop.file_sync import synced_mounts
 from haop.project import Project, locks
-from haop.project.pairing import Stage
+from haop.state.core.pairing import Stage
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.tolerance import tolerated
 

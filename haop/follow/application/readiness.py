@@ -20,8 +20,9 @@ from haop.follow.findings import follow_command
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.hint import only_up
 from haop.peer.settings import link_of
-from haop.project import Project, pairing
-from haop.project.pairing import Pairing
+from haop.project import Project
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing
 
 _VERIFIERS = """
 SELECT rolname::text, rolpassword FROM pg_authid

@@ -22,7 +22,7 @@ from haop.model.application_report import RunningService, ServicesReport
 from haop.peer import channel
 from haop.peer.settings import link_of
 from haop.project import Project
-from haop.project.pairing import Pairing, Stage
+from haop.state.core.pairing import Pairing, Stage
 from haop.state.record import converted
 
 _ANSWER_SECONDS = 20.0

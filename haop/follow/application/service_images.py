@@ -21,7 +21,7 @@ from haop.follow.remote import Remote
 from haop.model.application_report import Image, RunningService
 from haop.model.finding import Finding, Severity
 from haop.project import Project
-from haop.project.pairing import Pairing
+from haop.state.core.pairing import Pairing
 from haop.system.progress import Progress
 
 STALE = "follower-images-stale"

@@ -26,7 +26,8 @@ from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.peer.settings import LinkSettings, link_of
-from haop.project import Project, pairing, records_of, toml_text
+from haop.project import Project, records_of, toml_text
+from haop.state.core import pairing
 from haop.state.record import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress

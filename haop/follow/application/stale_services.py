@@ -10,9 +10,10 @@ from haop.docker.containers import Containers
 from haop.follow.application.service_images import SourceImage
 from haop.follow.records import STALE_SERVICES, StaleService, StaleServices
 from haop.model.finding import Finding, Severity
-from haop.project import Project, pairing
+from haop.project import Project
 from haop.project.audit import record as audit
-from haop.project.pairing import Pairing
+from haop.state.core import pairing
+from haop.state.core.pairing import Pairing
 
 
 def unsettled(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:

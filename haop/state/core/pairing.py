@@ -10,31 +10,20 @@ records the higher term before anything takes writes.
                                      +-> superseded (by a higher term) ------+
 """
 
-import fcntl
-import json
-import os
-import shutil
 from collections.abc import Callable
-from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
 from haop.model.application_report import FilesReport, ServicesReport
-from haop.project.record_file import RecordFile
-from haop.state.record import Damaged
+from haop.state.record import Deleted, Entry, Kind, Record
 from haop.system import mirror, state_file
-from haop.system.files import sync_folder
 
-FOLDER = "link"  # among the records
-# In it, the other machine's `haop.toml` and `.env`: the newest ones, and those that this machine has last taken over.
-THEIRS, BASE = "theirs.json", "base.json"
 SILENT_SECONDS = 20.0
 BOOT_SECONDS = (
     15  # for which a source waits for its follower before it starts; templates/node/follower.sh has twice that
 )
 PROMOTED_ALONE = "this machine was promoted without it"  # why commits may be lost, until the other one has counted them
-_CONTACT = "contact.json"
 
 
 class Stage(StrEnum):
@@ -162,30 +151,78 @@ class Contact:
         return report.state.age_seconds(report.at) if report else None
 
 
+LINK_FOLDER = Entry(
+    "link",
+    about="The only records that the service `link` can reach.",
+    kind=Kind.FOLDER,
+    deleted=Deleted.WITH_PAIRING,
+    secret=True,
+)
+PAIRING = Record(
+    "link/relation.json",
+    Pairing,
+    about="This machine's role and term, and the other machine's certificate.",
+    deleted=Deleted.WITH_PAIRING,
+    repair="make sure that only one machine takes writes; delete the file; on the follower: haop follow ssh://...",
+    reserved=True,
+    indented=True,
+)
+CONTACT = Record(
+    "link/contact.json",
+    Contact,
+    about="The last reports of both machines, and the follower's lag.",
+    deleted=Deleted.WITH_PAIRING,
+    durable=False,
+)
+PEER_FILES = Record(
+    "link/theirs.json",
+    dict[str, str],
+    about="The other machine's newest `haop.toml` and `.env`.",
+    deleted=Deleted.WITH_PAIRING,
+    secret=True,
+)
+BASE_FILES = Record(
+    "link/base.json",
+    dict[str, str],
+    about="The other machine's `haop.toml` and `.env` as this machine has last taken them over.",
+    deleted=Deleted.WITH_PAIRING,
+    secret=True,
+)
+PLANNED_WORK = Record(
+    "link/planned-work",
+    str,
+    about="What an operator is doing, so that neither machine takes it for a failure.",
+    deleted=Deleted.WITH_PAIRING,
+    durable=False,
+)
+LINK_CERTIFICATE = Entry(
+    "link/own.crt",
+    about="The certificate with which this machine's link identifies itself.",
+    deleted=Deleted.WITH_PAIRING,
+)
+LINK_KEY = Entry(
+    "link/own.key", about="The private key of the link's certificate.", deleted=Deleted.WITH_PAIRING, secret=True
+)
+
+
 def read(records: Path) -> Pairing | None:
     """The relation; None if there is none.
 
     Raises:
         Damaged: the record cannot be read.
     """
-    return _file(records).read()
-
-
-def exists(records: Path) -> bool:
-    """Also if the record is damaged."""
-    return _file(records).path.exists()
+    return PAIRING.read(records)
 
 
 def is_lost(records: Path) -> bool:
-    """Whether the record is missing although the relation has not ended: `forget` removes its folder, too."""
-    return (records / FOLDER).is_dir() and not exists(records)
+    """Whether the record is missing although the relation has not ended: its end removes the folder, too."""
+    return LINK_FOLDER.path(records).is_dir() and not PAIRING.exists(records)
 
 
 def stage_of(records: Path) -> Stage | None:
-    """None also if the record cannot be read; a finding reports that."""
-    with suppress(Damaged, OSError):
-        return found.stage if (found := read(records)) else None
-    return None
+    """Return this machine's stage, or None without a readable pairing; a finding reports a damaged record."""
+    found = PAIRING.read_if_intact(records)
+    return found.stage if found else None
 
 
 def follower_of(records: Path) -> str | None:
@@ -195,7 +232,7 @@ def follower_of(records: Path) -> str | None:
 
 
 def write(records: Path, relation: Pairing) -> None:
-    state_file.make_folder(records / FOLDER, mode=0o700)
+    state_file.make_folder(LINK_FOLDER.path(records), mode=0o700)
     update(records, lambda _: relation, absent=relation)
 
 
@@ -205,45 +242,20 @@ def update(records: Path, change: Callable[[Pairing], Pairing], *, absent: Pairi
     Raises:
         FileNotFoundError: there is no relation.
     """
-    descriptor = os.open(records / FOLDER, os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    with PAIRING.locked(records):
         if not (before := absent or read(records)):
-            raise FileNotFoundError(_file(records).path)
+            raise FileNotFoundError(PAIRING.path(records))
         if (after := change(before)) != before or absent:
-            _file(records).write(after)
+            PAIRING.write(records, after)
         return after
-    finally:
-        os.close(descriptor)
 
 
 def keep(records: Path) -> None:
     """Pass what the link has recorded on to the mirror, which the link must not reach: it is open to the network."""
-    if exists(records):
-        mirror.follow(_file(records).path)
-
-
-def forget(records: Path) -> None:
-    """Remove the relation, with this machine's key."""
-    shutil.rmtree(records / FOLDER)
-    sync_folder(records)
-    mirror.follow(records / FOLDER)
+    if PAIRING.exists(records):
+        mirror.follow(PAIRING.path(records))
 
 
 def contact(records: Path) -> Contact | None:
-    """None if the link has not written one that can be read."""
-    with suppress(Damaged, OSError):
-        return RecordFile(records / FOLDER / _CONTACT, Contact).read()
-    return None
-
-
-def write_contact(records: Path, known: Contact | None) -> None:
-    if known:
-        state_file.replace(records / FOLDER / _CONTACT, json.dumps(asdict(known)), durable=False)
-    else:
-        (records / FOLDER / _CONTACT).unlink(missing_ok=True)
-
-
-def _file(records: Path) -> RecordFile[Pairing]:
-    hint = "make sure that only one machine takes writes; delete the file; on the follower: haop follow ssh://..."
-    return RecordFile(records / FOLDER / "relation.json", Pairing, hint)
+    """Return what the link knows of both machines, or None if it has written nothing that can be read."""
+    return CONTACT.read_if_intact(records)
