@@ -1,6 +1,8 @@
-"""The comments between which haop's lines stand in a Compose file."""
+"""The comments that enclose the override in a Compose file."""
 
 import re
 
 BEGIN, END = "# >>> haop adopt", "# <<< haop adopt"
-LINES = re.compile(rf"(?ms)^{BEGIN}\r?$.*?^{END}\r?$\n?".encode())
+BYTE_ORDER_MARK = "\ufeff"  # editors on Windows begin a file with it
+# A formatter may indent a comment like the key next to it.
+LINES = re.compile(rf"(?ms)^(?:{BYTE_ORDER_MARK})? *{BEGIN}[ \t]*\r?$.*?^ *{END}[ \t]*\r?$\n?".encode())

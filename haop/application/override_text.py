@@ -1,36 +1,35 @@
-"""Changes single values in the text of `templates/endpoint/override.yaml.j2`, and keeps the user's edits. Pure."""
+"""Reads and changes single values of the override (`templates/endpoint/override.yaml.j2`). Pure.
+
+The user's edits and a formatter's style stay. A function that returns a changed override raises `Refused` if the text
+is not YAML or the change cannot be made; an empty text stays empty. A function that only reads raises nothing.
+"""
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
-from haop.application import legacy_override
-from haop.application.markers import BEGIN
+from haop.application import legacy_override, yaml_compose
+from haop.application.markers import BEGIN, BYTE_ORDER_MARK, END
+from haop.application.yaml_nodes import YamlError
+from haop.application.yaml_text import KeyPath, YamlText
 from haop.endpoint import adopted_service
 from haop.endpoint.config import settings_checksum
+from haop.errors import Refused
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
 from haop.project import CONFIG
 
 NETWORK = "haop-cluster"
 
-_UNUSED = "x-haop-"  # Compose ignores keys that begin with x-
-_HEADING = re.compile(rf"\A{BEGIN}(\r?\n)(?:#.*\n){{2}}")
-_PROJECT = re.compile(r'(?<=&adopted )"[^"]*"')
-_CLUSTER = re.compile(rf"{NETWORK}:[\s{{]+name: ([\w.-]+)")
-_VOLUMES = re.compile(r'"haop-empty:[^"]*"(?:, "haop-empty:[^"]*")*(?=[],])')
-_NETWORKS = re.compile(rf"(?<=networks: \[).*{NETWORK}")
-_NETWORKS_KEY = re.compile(rf"(?m)^( *)(?:{_UNUSED})?(?=networks:)")
-_DISABLED_BY_0_3 = re.compile(rf"(?m)^( *)# (?=(?:networks:(?: \[.*{NETWORK}\])?|{NETWORK}: .*)\r?$)")
-_FILES_VOLUME = re.compile(rf"(?m)^ +{adopted_service.VOLUME}:[\s{{]+name: ([\w.-]+)")
-_EMPTY_VOLUME = re.compile(r"(?m)^( +)haop-empty:(?: .*?)?(\r?\n)")
-_FOLDER = re.compile(rf"(?m)^( +){named_folder.KEY}:.*?(\r?\n)")
-_OWN_IMAGE = re.compile(r"(?m)^ +(image|pull_policy|build):")  # the user has added it to the lines
-_IMAGE = re.compile(r"(?m)^ +image: (.*)\n +pull_policy: missing.*\n +build: !reset.*\n")
+_EMPTY_VOLUME = "haop-empty"
+_UNUSED_NETWORKS = "x-haop-networks"  # Compose ignores keys that begin with x-
+_PROJECT_NAMES = {"labels": "io.haop.adopted", "environment": "HAOP_ADOPTED"}
+_PORT, _DEFAULT_PORT = "HAOP_PORT", 5432
+_HEADING = re.compile(rf"{BEGIN}(\r?\n)# The database runs .*\n# To get .*\n")
 
 
 def heading(folder: str, service: str, *, over_hosts: bool = False) -> str:
-    """The begin marker, and two comments that are only for people."""
+    """Return the override's begin marker, and two comments that are only for people."""
     undo = "haop move --back; haop adopt --undo" if over_hosts else "haop adopt --undo"
     return (
         f"{BEGIN}\n"
@@ -39,38 +38,8 @@ def heading(folder: str, service: str, *, over_hosts: bool = False) -> str:
     )
 
 
-def with_folder(text: str, folder: str, service: str) -> str:
-    """For the haop project in that folder, with a heading that fits."""
-    new = heading(folder, service, over_hosts=is_for_hosts(text))
-    text = _HEADING.sub(lambda old: new.replace("\n", old[1]), text)
-    return named_folder.with_folder(text, folder)
-
-
-def with_project(text: str, name: str) -> str:
-    """For the Compose project of that name."""
-    return _PROJECT.sub(lambda _: json.dumps(name), text)
-
-
-def with_mounts(text: str, targets: Sequence[str]) -> str:
-    """With the empty volume at these mount points."""
-    mounts = [f"haop-empty:{target}" for target in targets]
-    return _VOLUMES.sub(lambda _: ", ".join(map(json.dumps, mounts)), text)
-
-
-def as_further_document(text: str) -> str:
-    """To be appended to another YAML document."""
-    if re.search(r"(?m)^---", text):
-        return text
-    return re.sub(r"(?m)^(?!#)", "---\n", text, count=1)
-
-
-def with_networks(text: str, *, on_default: bool) -> str:
-    """With or without the default network of the Compose project."""
-    return _NETWORKS.sub(f"default, {NETWORK}" if on_default else NETWORK, text)
-
-
 def entries(spec: ClusterSpec) -> dict[str, list[str]]:
-    """What each such service has in its volumes, labels and environment, as YAML."""
+    """Return the volumes, labels and environment variables that every adopted service has, each as YAML."""
     return {
         "volumes": [json.dumps(adopted_service.MOUNT)],
         "labels": [f"{name}: {json.dumps(value)}" for name, value in _labels(spec).items()],
@@ -78,46 +47,169 @@ def entries(spec: ClusterSpec) -> dict[str, list[str]]:
     }
 
 
+def is_for_hosts(text: str) -> bool:
+    """Return whether the override leads to a cluster over several hosts, whose network the service does not join."""
+    try:
+        yaml = YamlText(text)
+        document = _adopted_service(yaml)[0]
+    except YamlError:  # a typing error must not let `haop adopt --undo` return to the data from before a move
+        return _UNUSED_NETWORKS in text or legacy_override.has_commented_networks(text)
+    return bool(yaml.find((document, "volumes", adopted_service.VOLUME))) and not yaml.find((document, "networks"))
+
+
+def port(text: str) -> int:
+    """Return the port at which the override lets the adopted service listen; 5432 if it names no readable port."""
+    if _PORT not in text:  # spares `haop status` the import of the parser
+        return _DEFAULT_PORT
+    try:
+        yaml = YamlText(text)
+        return int(yaml_compose.read_entry(yaml, (*_adopted_service(yaml), "environment"), _PORT))
+    except (YamlError, ValueError):
+        return _DEFAULT_PORT
+
+
+def with_folder(text: str, folder: str, service: str) -> str:
+    """Return the override with this project folder in the adopted service and in the heading."""
+
+    def edit(yaml: YamlText, path: KeyPath) -> None:
+        escaped = yaml_compose.escape_dollars(folder)
+        if file := legacy_override.extended_file(yaml, path):
+            yaml.set(file, escaped + named_folder.SERVICE_FILE)
+        elif yaml.find((*path, named_folder.KEY)):
+            yaml.set((*path, named_folder.KEY), escaped)
+
+    new = heading(folder, service, over_hosts=is_for_hosts(text))
+    return _edited(_HEADING.sub(lambda old: new.replace("\n", old[1]), text), edit)
+
+
+def with_project(text: str, name: str) -> str:
+    """Return the override with the name of the only Compose project that may use the database."""
+
+    def edit(yaml: YamlText, service: KeyPath) -> None:
+        sections = {key: node.resolved.start for key in _PROJECT_NAMES if (node := yaml.find((*service, key)))}
+        for key in sorted(sections, key=lambda key: sections[key]):  # the anchor first, so that its alias stays
+            yaml_compose.update_entry(yaml, (*service, key), _PROJECT_NAMES[key], name)
+
+    return _edited(text, edit)
+
+
+def with_mounts(text: str, targets: Sequence[str]) -> str:
+    """Return the override with the empty volume, which hides the data, at exactly these mount points."""
+
+    def edit(yaml: YamlText, service: KeyPath) -> None:
+        volumes = (*service, "volumes")
+        present = [path for path in yaml.children(volumes) if _source(yaml, path) == _EMPTY_VOLUME]
+        for path, target in zip(present, targets, strict=False):
+            if yaml.value(path):
+                yaml.set(path, f"{_EMPTY_VOLUME}:{target}")
+            else:
+                yaml.set((*path, "target"), target)
+        for target in reversed(targets[len(present) :]):
+            yaml.insert(volumes, json.dumps(f"{_EMPTY_VOLUME}:{target}"), after=present[-1][-1] if present else None)
+        for path in reversed(present[len(targets) :]):
+            yaml.remove(path)
+
+    return _edited(text, edit)
+
+
+def with_networks(text: str, *, on_default: bool) -> str:
+    """Return the override with the adopted service on or off the default network of its Compose project."""
+
+    def edit(yaml: YamlText, service: KeyPath) -> None:
+        for networks in filter(yaml.find, [(*service, "networks"), (*service, _UNUSED_NETWORKS)]):
+            if on_default:
+                yaml_compose.add_entry(yaml, networks, "default")
+            elif (default := yaml_compose.find_entry(yaml, networks, "default")) and not yaml.children(default):
+                yaml.remove(default)  # with settings, such as aliases, the entry is the user's
+
+    names = ["default", NETWORK] if on_default else [NETWORK]
+    return _edited(legacy_override.with_commented_networks(text, names), edit)
+
+
+def as_further_document(text: str) -> str:
+    """Return the override with `---` before its content, so that it can follow another YAML document."""
+    return _edited(text.removeprefix(BYTE_ORDER_MARK), lambda yaml, _: yaml.mark_document_start())
+
+
 def for_cluster(text: str, spec: ClusterSpec, image: str | None) -> str:
-    """Leading to that cluster, with this image or else the service's own.
+    """Return the override in today's form, leading to this cluster, with `image` or else the service's own image.
 
     Over hosts the networks stay in the text, unused, for a move back.
     """
-    text = legacy_override.converted(_DISABLED_BY_0_3.sub(r"\1", text), entries(spec))
-    if spec.hosts:
-        text = _NETWORKS_KEY.sub(rf"\1{_UNUSED}", text)
-    else:
-        text = _with_value(_NETWORKS_KEY.sub(r"\1", text), _CLUSTER, spec.name)
-    for name, value in _labels(spec).items():
-        if name.startswith("io.haop."):
-            text = _with_value(text, re.compile(rf"""{name}: +["']?([\w.-]+)"""), value)
-    return _with_image(_with_files_volume(text, spec.application.endpoint_volume), image)
+
+    def edit(yaml: YamlText, service: KeyPath) -> None:
+        legacy_override.convert(yaml, service, entries(spec))
+        _set_cluster_network(yaml, service[:1], spec)
+        for name, value in _labels(spec).items():
+            if name.startswith("io.haop."):
+                yaml_compose.update_entry(yaml, (*service, "labels"), name, value)
+        _set_files_volume(yaml, (service[0], "volumes"), spec.application.endpoint_volume)
+        _set_image(yaml, service, image)
+
+    return _edited(text, edit)
 
 
-def is_for_hosts(text: str) -> bool:
-    return bool(_FILES_VOLUME.search(text)) and not re.search(r"(?m)^networks:", text)
+def _edited(text: str, edit: Callable[[YamlText, KeyPath], None]) -> str:
+    """Return the override after `edit`, which gets the parsed text and the path of the adopted service."""
+    if not text:
+        return text
+    try:
+        yaml = YamlText(text)
+        edit(yaml, _adopted_service(yaml))
+    except YamlError as error:
+        raise Refused(
+            f"cannot update the override that begins with '{BEGIN}' in your Compose file: {error}",
+            hint=f"correct it or take back your last edit between that line and '{END}'; then repeat the command",
+        ) from error
+    return yaml.text
+
+
+def _adopted_service(yaml: YamlText) -> KeyPath:
+    """Return the path of the adopted service. The user may have added other services and documents."""
+    services = [path for document in yaml.children(()) for path in yaml.children((*document, "services"))]
+    for path in services:
+        if len(services) == 1 or yaml.find((*path, named_folder.KEY)) or legacy_override.extended_file(yaml, path):
+            return path
+    raise YamlError(f"it has no service with the key {named_folder.KEY}")
 
 
 def _labels(spec: ClusterSpec) -> dict[str, str]:
     return adopted_service.labels(spec.name, settings_checksum(spec))
 
 
-def _with_files_volume(text: str, name: str) -> str:
-    if _FILES_VOLUME.search(text):
-        return _with_value(text, _FILES_VOLUME, name)
-    return _EMPTY_VOLUME.sub(rf"\g<0>\1{adopted_service.VOLUME}: {{ name: {name}, external: true }}\2", text)
+def _source(yaml: YamlText, mount: KeyPath) -> str:
+    """Return the volume or folder of a mount in Compose's short or long syntax."""
+    return yaml.value((*mount, "source")) or yaml.value(mount).partition(":")[0]
 
 
-def _with_image(text: str, image: str | None) -> str:
-    """Neither a pull nor a build of the service may give the nodes' tag to another image."""
-    if not image or _OWN_IMAGE.search(_IMAGE.sub("", text)):
-        return _IMAGE.sub("", text)
-    if (found := _IMAGE.search(text)) and found[1].strip("\"'\r") == image:
-        return text
-    keys = (f"image: {json.dumps(image)}", "pull_policy: missing", "build: !reset null")
-    return _FOLDER.sub(lambda line: line[0] + "".join(line[1] + key + line[2] for key in keys), _IMAGE.sub("", text))
+def _set_cluster_network(yaml: YamlText, document: KeyPath, spec: ClusterSpec) -> None:
+    """Name the cluster's network, or disable all networks of the override for a cluster over hosts."""
+    old, new = ("networks", _UNUSED_NETWORKS) if spec.hosts else (_UNUSED_NETWORKS, "networks")
+    for owner in (document, *yaml.children((*document, "services"))):
+        if yaml.find((*owner, old)):
+            yaml.rename((*owner, old), new)
+    if yaml.find(network := (*document, "networks", NETWORK)):
+        yaml.set((*network, "name"), spec.name)
 
 
-def _with_value(text: str, pattern: re.Pattern[str], value: str) -> str:
-    found = pattern.search(text)
-    return text[: found.start(1)] + value + text[found.end(1) :] if found else text
+def _set_files_volume(yaml: YamlText, volumes: KeyPath, name: str) -> None:
+    if yaml.find((*volumes, adopted_service.VOLUME)):
+        yaml.set((*volumes, adopted_service.VOLUME, "name"), name)
+    else:
+        yaml.insert(volumes, f"{adopted_service.VOLUME}: {{ name: {name}, external: true }}", after=_EMPTY_VOLUME)
+
+
+def _set_image(yaml: YamlText, service: KeyPath, image: str | None) -> None:
+    """Add, change or remove the image that haop gives the service. An image or build of the user stays."""
+    # Neither a pull nor a build of the service may give the nodes' tag to another image.
+    keys = {"image": json.dumps(image), "pull_policy": "missing", "build": "!reset null"}
+    named, policy, build = (yaml.find((*service, key)) for key in keys)
+    is_haops = named and policy and build and (policy.text, build.tag) == ("missing", "!reset")
+    if is_haops and image:
+        yaml.set((*service, "image"), image)
+    elif is_haops:
+        for key in keys:
+            yaml.remove((*service, key))
+    elif image and not (named or policy or build):
+        for key, value in reversed(keys.items()):
+            yaml.insert(service, f"{key}: {value}", after=named_folder.KEY)
