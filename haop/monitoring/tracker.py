@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
-from typing import Any
+from typing import Any, TypeAlias
 
 from haop import catalogue
 from haop.model.finding import Finding, Severity
@@ -36,6 +36,8 @@ _FORGOTTEN_SECONDS = 120.0  # a problem that was not sent yet, and is hidden for
 _RETRY = timedelta(minutes=5)  # the guard repeats a failed failover within this time
 _REPORTED_BY = {"offsite": "backup"}
 
+_Key: TypeAlias = tuple[str, str, str | None]  # of a problem: alert, code, node
+
 
 @dataclass(slots=True)
 class _Problem:
@@ -48,26 +50,38 @@ class _Problem:
     first_seen: float = 0.0
     missing_since: float | None = None
 
+    def is_due(self, finding: Finding, clock: float) -> bool:
+        """Return whether to notify the finding: the problem has lasted long enough, or has worsened since."""
+        if not self.notified:
+            return clock - self.first_seen >= scaled(self.alert.seconds)
+        return self.is_new_loss(finding) or _urgency(finding) > _urgency(self.finding)
+
+    def is_new_loss(self, finding: Finding) -> bool:
+        """Return whether the finding is about other lost commits, or deleted files of other mounts, than before."""
+        if self.alert is FILES_DELETED:
+            return finding.message != self.finding.message
+        return self.alert is COMMITS_LOST and finding != self.finding
+
 
 class Tracker:
-    """What was notified about one cluster. Events before `since` never are."""
+    """Remembers which events and problems of one cluster were notified. Events before `since` are never notified."""
 
     def __init__(self, cluster: str, since: datetime) -> None:
         self._cluster = cluster
         self._since = since
         self._events: dict[str, datetime] = {}
-        self._problems: dict[tuple[str, str, str | None], _Problem] = {}
+        self._problems: dict[_Key, _Problem] = {}
         self._last = Observation(machine="its machine")
 
     def observed(self, seen: Observation, now: datetime, clock: float) -> list[Message]:
-        """The messages that are due; `clock` is monotonic."""
+        """Record an observation, and return the messages that are due; `clock` is monotonic."""
         self._last = seen = replace(seen, unverified=self._unverified(seen))
         if GUARD_ABSENT.name in self._drilled(now)[:1]:
             return [*self._new_events(seen, now), *self.unobserved("a drill", now, clock)]
         return [*self._new_events(seen, now), *self._changes(seen, now, clock)]
 
     def unobserved(self, reason: str, now: datetime, clock: float) -> list[Message]:
-        """There is no observation: that is an alert, and resolves no other."""
+        """Return the messages that are due when no observation can be made, which is an alert and resolves no other."""
         finding = Finding(
             code="guard-absent",
             severity=Severity.ERROR,
@@ -78,13 +92,14 @@ class Tracker:
         return [*self._changes(seen, now, clock)]
 
     def _unverified(self, seen: Observation) -> tuple[Finding, ...]:
-        """The earlier findings that this observation neither has nor rules out."""
+        """Return the earlier findings that this observation neither has nor rules out."""
         current = _raised(seen)
         hidden = (it for key, it in self._problems.items() if key not in current and not _is_observable(it, seen))
         return tuple(problem.finding for problem in hidden if not seen.complete)
 
     def _new_events(self, seen: Observation, now: datetime) -> Iterator[Message]:
-        """By identity, not by a cursor: events can share a millisecond, or be recorded late."""
+        """Yield a message for each event that was not notified yet."""
+        # By identity, not by a cursor: events can share a millisecond, or be recorded late.
         events = [event for event in seen.events if messages.is_notified(event) and event.at >= self._since]
         for before, event in pairwise([None, *events]):
             if event and (key := messages.event_id(event)) not in self._events:
@@ -94,47 +109,61 @@ class Tracker:
         self._events = {key: at for key, at in self._events.items() if now - at < 2 * RECENT}
 
     def _changes(self, seen: Observation, now: datetime, clock: float) -> Iterator[Message]:
+        """Update the known problems, and yield a message for each problem that is due, has worsened or has ended."""
         current = _raised(seen)
         for key, (alert, finding) in current.items():
             problem = self._problems.setdefault(key, _Problem(alert, finding, now, first_seen=clock))
             problem.missing_since = None
-            is_due = not problem.notified and clock - problem.first_seen >= scaled(alert.seconds)
-            is_new_loss = alert is COMMITS_LOST and finding != problem.finding
-            is_new_loss |= alert is FILES_DELETED and finding.message != problem.finding.message  # other mounts
-            if is_due or (problem.notified and (is_new_loss or _urgency(finding) > _urgency(problem.finding))):
-                problem.since = now if is_new_loss else problem.since
-                problem.notified, problem.finding, problem.drill = True, finding, alert.name in self._drilled(now)
-                yield messages.firing(self._cluster, alert, finding, seen, problem.since, drill=problem.drill)
-        for key, problem in [*self._problems.items()]:
-            if key in current:
-                continue
-            if not problem.notified:
-                problem.missing_since = clock if problem.missing_since is None else problem.missing_since
-                if _is_observable(problem, seen) or clock - problem.missing_since >= scaled(_FORGOTTEN_SECONDS):
-                    del self._problems[key]
-            elif not _is_observable(problem, seen):
-                problem.missing_since = None
-            elif problem.missing_since is None:
-                problem.missing_since = clock
-            elif clock - problem.missing_since >= scaled(self._recovery_seconds(seen)):
-                del self._problems[key]
-                span = problem.since, now - timedelta(seconds=clock - problem.missing_since)
-                yield messages.resolved(self._cluster, problem.alert, problem.finding, seen, span, drill=problem.drill)
+            if problem.is_due(finding, clock):
+                yield self._fire(problem, finding, seen, now)
+        for key in [key for key in self._problems if key not in current]:
+            if self._problems[key].notified:
+                yield from self._resolve_if_ended(key, seen, now, clock)
+            else:
+                self._forget_if_ended(key, seen, clock)
+
+    def _fire(self, problem: _Problem, finding: Finding, seen: Observation, now: datetime) -> Message:
+        """Mark a problem as notified with this finding, and return its message."""
+        if problem.is_new_loss(finding):
+            problem.since = now
+        problem.notified, problem.finding, problem.drill = True, finding, problem.alert.name in self._drilled(now)
+        return messages.firing(self._cluster, problem.alert, finding, seen, problem.since, drill=problem.drill)
+
+    def _resolve_if_ended(self, key: _Key, seen: Observation, now: datetime, clock: float) -> Iterator[Message]:
+        """Yield the recovery of a notified problem once observations have ruled the problem out for long enough."""
+        problem = self._problems[key]
+        if not _is_observable(problem, seen):
+            problem.missing_since = None
+        elif problem.missing_since is None:
+            problem.missing_since = clock
+        elif clock - problem.missing_since >= scaled(self._recovery_seconds(seen)):
+            del self._problems[key]
+            span = problem.since, now - timedelta(seconds=clock - problem.missing_since)
+            yield messages.resolved(self._cluster, problem.alert, problem.finding, seen, span, drill=problem.drill)
+
+    def _forget_if_ended(self, key: _Key, seen: Observation, clock: float) -> None:
+        """Drop a problem that was never notified if the observation rules it out, or if it was hidden for long."""
+        problem = self._problems[key]
+        if problem.missing_since is None:
+            problem.missing_since = clock
+        if _is_observable(problem, seen) or clock - problem.missing_since >= scaled(_FORGOTTEN_SECONDS):
+            del self._problems[key]
 
     def _recovery_seconds(self, seen: Observation) -> float:
-        """Writes may fail too briefly for an alert, as while a host returns: nothing would report their end."""
+        """Return how long a problem must be absent before its recovery is notified."""
+        # Writes may fail too briefly for an alert, as while a host returns: nothing would report their end.
         writes = messages.writes_of(seen)
         alert = alert_of(writes.cause) if writes.cause else None
         cause = self._problems.get(_key(alert, writes.cause)) if alert and writes.cause else None
         return _SETTLING_SECONDS if writes.remedy and not (cause and cause.notified) else _RECOVERY_SECONDS
 
     def _drilled(self, now: datetime) -> list[str]:
-        """The alerts that a running drill provokes, its own first. Any other alert is real."""
+        """Return the alerts that a running drill provokes, its own first. Any other alert is real."""
         last = next((event for event in reversed(self._last.events) if event.action == DRILL_ACTION), None)
         return (last.detail or "").split() if last and last.outcome == "begun" and now - last.at < _DRILL_LASTS else []
 
     def document(self) -> dict[str, Any]:
-        """What a restarted notifier needs, as JSON."""
+        """Return the state that a restarted notifier needs, as JSON."""
         return {
             "since": self._since.isoformat(),
             "machine": self._last.machine,
@@ -147,10 +176,10 @@ class Tracker:
         }
 
     def restore(self, document: Mapping[str, Any], now: datetime) -> None:
-        """Continue from `document`.
+        """Load the state that the method `document` has returned.
 
         Raises:
-            ValueError, KeyError, TypeError: it is damaged.
+            ValueError, KeyError, TypeError: the document is damaged.
         """
         self._since = min(now, datetime.fromisoformat(document["since"]))  # the clock may have been ahead
         self._last = replace(self._last, machine=document["machine"])
@@ -162,14 +191,14 @@ class Tracker:
             self._problems[_key(alert, finding)] = _Problem(alert, finding, since, notified=True, drill=each["drill"])
 
 
-def _raised(seen: Observation) -> dict[tuple[str, str, str | None], tuple[Alert, Finding]]:
-    """The most urgent finding of each alert and node; of losses the newest.
+def _raised(seen: Observation) -> dict[_Key, tuple[Alert, Finding]]:
+    """Return the most urgent finding of each alert and node; of losses the newest.
 
     Without a primary, nodes that are down are only the cause.
     """
     pairs = [(alert, finding) for finding in seen.findings if (alert := alert_of(finding))]
     is_outage = any(alert is NO_PRIMARY for alert, _ in pairs)
-    raised: dict[tuple[str, str, str | None], tuple[Alert, Finding]] = {}
+    raised: dict[_Key, tuple[Alert, Finding]] = {}
     for alert, finding in pairs:
         known = raised.get(key := _key(alert, finding))
         replaces = not known or alert is COMMITS_LOST or _urgency(finding) > _urgency(known[1])
@@ -179,47 +208,57 @@ def _raised(seen: Observation) -> dict[tuple[str, str, str | None], tuple[Alert,
 
 
 def _urgency(finding: Finding) -> tuple[int, bool]:
-    """A problem is sent again if this grows, as when a disk that was short refuses writes."""
+    """Return a finding's rank by severity, and then by whether writes stop, as when a short disk becomes full."""
     entry = catalogue.find(finding.code)
     return -list(Severity).index(finding.severity), bool(entry and entry.stops_writes)
 
 
 def _is_retry(before: Event, event: Event) -> bool:
-    """Whether a failover has failed once more. The guard tries every minute, for as long as the outage lasts."""
+    """Return whether `event` repeats the failed failover `before`. The guard tries every minute during an outage."""
     is_same = all((each.action, each.outcome) == messages.FAILED_FAILOVER for each in (before, event))
     return is_same and event.at - before.at < _RETRY
 
 
-def _key(alert: Alert, finding: Finding) -> tuple[str, str, str | None]:
-    """A problem stays the same if its code changes within one alert, as from disk-short to disk-full."""
+def _key(alert: Alert, finding: Finding) -> _Key:
+    """Return a problem's identity, which stays if its code changes within one alert, as from disk-short to disk-full."""
     return alert.name, finding.code if alert is OTHER else "", None if alert.follows_primary else finding.node
 
 
 def _is_observable(problem: _Problem, seen: Observation) -> bool:
-    """Whether the finding would be in the observation if the problem still existed."""
+    """Return whether the finding would be in the observation if the problem still existed."""
     # Every observation probes the hosts; only their "solved" waits for the other checks.
     if problem.alert is GUARD_ABSENT or (problem.alert is HOST_SILENT and not problem.notified):
         return True
     if problem.alert is NO_PRIMARY:
         return seen.primary is not None or (seen.source is not None and seen.complete)  # a follower never has one
-    if any(finding.code == "etcd-silent" and finding.severity is Severity.ERROR for finding in seen.findings):
-        return False  # without a majority nothing is read from etcd: Patroni's pause, its members, the hosts' reports
-    # The finding of a shared disk names no node, and names one while the others are down.
-    nodes = {finding.node for finding in seen.findings if alert_of(finding) is problem.alert}
-    if problem.alert.needs_all_nodes and nodes and (None in nodes or problem.finding.node is None):
-        return False
-    if any(_is_worse(finding, problem.finding) for finding in seen.findings):
-        return False
+    is_replaced = any(_is_worse(finding, problem.finding) for finding in seen.findings)
+    is_hidden = _lacks_etcd_majority(seen) or _needs_unobservable_node(problem, seen)
+    return seen.complete and not (is_replaced or is_hidden or _has_changed_scope(problem, seen))
+
+
+def _lacks_etcd_majority(seen: Observation) -> bool:
+    """Return whether nothing can be read from etcd: Patroni's pause, its members, the hosts' reports."""
+    return any(finding.code == "etcd-silent" and finding.severity is Severity.ERROR for finding in seen.findings)
+
+
+def _needs_unobservable_node(problem: _Problem, seen: Observation) -> bool:
+    """Return whether a node or service that would report the problem cannot be observed."""
     hidden = {
         finding.node for finding in seen.findings if (entry := catalogue.find(finding.code)) and entry.unobservable
     }
     node = _REPORTED_BY.get(problem.finding.node or "", problem.finding.node)
-    is_hidden = (node is not None and node in hidden) or (problem.alert.needs_all_nodes and bool(hidden))
-    return seen.complete and not is_hidden
+    return (node is not None and node in hidden) or (problem.alert.needs_all_nodes and bool(hidden))
+
+
+def _has_changed_scope(problem: _Problem, seen: Observation) -> bool:
+    """Return whether a problem of one node is reported for all nodes, or the reverse."""
+    # The finding of a shared disk names no node, and names one while the others are down.
+    nodes = {finding.node for finding in seen.findings if alert_of(finding) is problem.alert}
+    return problem.alert.needs_all_nodes and bool(nodes) and None in {*nodes, problem.finding.node}
 
 
 def _is_worse(finding: Finding, before: Finding) -> bool:
-    """Whether a warning has turned into the finding of a more urgent alert."""
+    """Return whether a warning has turned into the finding of a more urgent alert."""
     if before.node not in {None, finding.node}:
         return False
     if finding.code == before.code:  # its severity chooses the alert, as that of a certificate does
