@@ -5,6 +5,7 @@ import logging
 import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote_to_bytes, urlsplit
@@ -23,7 +24,7 @@ _LOG = logging.getLogger(__name__)
 logging.getLogger("urllib3").setLevel(logging.ERROR)  # its warning about a malformed answer quotes the URL, a secret
 _SECONDS = 10
 _HEARTBEAT_SECONDS = 60.0
-# Where Apprise's plugins keep the recipients of one URL.
+# The attributes in which Apprise's plugins list their recipients. The names are part of the keys of stored queues.
 _LISTS = ("targets", "topics", "channels")
 
 
@@ -34,34 +35,32 @@ class Recipient:
     name: str  # without a secret
     url: str = field(repr=False)
     part: tuple[str, int] | None = None  # the plugin's list of recipients, and the index of this one
+    target: str | None = field(default=None, repr=False)  # this recipient as Apprise writes it in a URL
     is_group: bool = False  # several recipients that cannot be separated: a failure may be a partial success
     is_readable: bool = True
 
     @property
     def problem(self) -> str | None:
-        """Why nothing can be sent to it, as far as that is known without an attempt."""
+        """Why nothing can be sent to the recipient, as far as that is known without an attempt."""
         if self.url.startswith(PROGRAM) and not shutil.which(self.url.partition("://")[2]):
             return f"{self.name} is no program that can be run there"
         return None if self.is_readable else self.name
 
     @property
     def key(self) -> str:
-        """Stays the same if the addresses are reordered."""
+        """The key of the recipient's stored queue, which stays the same if the addresses are reordered."""
         return hashlib.sha256(f"{self.url} {self.part}".encode()).hexdigest()[:16]
 
     def send(self, message: Message) -> bool:
-        """Whether it accepted the message."""
+        """Send the message, and return whether the recipient has accepted it."""
         if self.url.startswith(PROGRAM):
             try:
                 programs.run((self.url.partition("://")[2], message.title, message.body), timeout=_SECONDS)
             except CommandFailed:  # its output may contain a secret
                 return False
             return True
-        if not (service := _service(self.url)):
+        if not (service := _service(self.url, self.target)):
             return _is_webhook(self.url) and _post(self.url, message)
-        if self.part:
-            name, index = self.part
-            setattr(service, name, [getattr(service, name)[index]])
         apprise = _apprise()
         sender = apprise.Apprise()
         sender.add(service)
@@ -72,7 +71,7 @@ class Recipient:
 
 
 def addresses(values: Mapping[str, str]) -> Sequence[str]:
-    """Those of `.env`.
+    """Return the notification URLs from the values of `.env`.
 
     Raises:
         BadConfiguration: there is none.
@@ -83,7 +82,7 @@ def addresses(values: Mapping[str, str]) -> Sequence[str]:
 
 
 def recipients(urls: Sequence[str]) -> list[Recipient]:
-    """The recipients of all addresses.
+    """Return the recipients of all addresses.
 
     Raises:
         BadConfiguration: Apprise is missing.
@@ -100,14 +99,26 @@ def _recipients(number: int, url: str) -> list[Recipient]:
         return [Recipient(name=f"{scheme} (address {number})", url=url)]
     if not service:
         return [Recipient(name=f"address {number}, which Apprise cannot read", url=url, is_readable=False)]
+    separate = [
+        Recipient(name=f"{scheme} (address {number}, recipient {part[1] + 1})", url=url, part=part, target=target)
+        for part, target in _separate_targets(url, service).items()
+    ]
+    return separate or [Recipient(name=f"{scheme} (address {number})", url=url, is_group=len(service) > 1)]
+
+
+def _separate_targets(url: str, service: Any) -> dict[tuple[str, int], str]:
+    """Return the targets of a URL with several recipients, by `Recipient.part`.
+
+    The result is empty unless the plugin that Apprise builds for each target has exactly that recipient.
+    """
     for name in _LISTS:
-        found = getattr(service, name, None)
-        if isinstance(found, list) and len(found) == len(service) > 1:
-            return [
-                Recipient(name=f"{scheme} (address {number}, recipient {index + 1})", url=url, part=(name, index))
-                for index in range(len(found))
-            ]
-    return [Recipient(name=f"{scheme} (address {number})", url=url, is_group=len(service) > 1)]
+        listed = getattr(service, name, None)
+        if isinstance(listed, list) and len(listed) == len(service) > 1:
+            with suppress(Exception):  # any plugin's code; the recipients then stay a group
+                targets = _apprise().plugins.url_to_dict(service.url())["targets"]  # the plugin's URL lists them singly
+                reached = [getattr(_service(url, target), name, None) for target in targets]
+                return {(name, index): targets[reached.index([each])] for index, each in enumerate(listed)}
+    return {}
 
 
 def _is_webhook(url: str) -> bool:
@@ -132,11 +143,11 @@ def _post(url: str, message: Message) -> bool:
         return False
 
 
-def _service(url: str) -> Any:
-    """Apprise's plugin for the URL; None if Apprise cannot read it."""
+def _service(url: str, target: str | None = None) -> Any:
+    """Return Apprise's plugin for the URL, or for only one of its targets; None if Apprise cannot read the URL."""
     apprise = _apprise()
     try:
-        return apprise.Apprise.instantiate(url)
+        return apprise.Apprise.instantiate({**apprise.plugins.url_to_dict(url), "targets": [target]} if target else url)
     except Exception:  # noqa: BLE001 - any plugin's parser; one bad address must not stop the others, or be quoted
         return None
 

@@ -158,6 +158,23 @@ def test_bad_chat_of_a_url_does_not_repeat_the_message_to_the_others(tmp_path, m
     assert all("&lt;db2&gt;" in each["text"] and "<db2>" not in each["text"] for each in posted)
 
 
+@pytest.mark.parametrize(
+    ("url", "listed_in", "targets"),
+    [
+        ("ntfys://user:secret@localhost/b/a", "topics", ["a", "b"]),
+        ("slack://xoxb-1234-1234-abc124/#b/#a", "channels", ["#a", "#b"]),
+        (
+            "mailto://user:secret@example.org?to=b@example.org,a@example.org",
+            "targets",
+            ["b@example.org", "a@example.org"],
+        ),
+    ],
+)
+def test_each_target_of_a_url_is_a_recipient_with_a_stable_queue(url, listed_in, targets):
+    found = [(each.part, each.target) for each in delivery.recipients([url])]
+    assert found == [((listed_in, index), target) for index, target in enumerate(targets)]
+
+
 def test_messages_survive_an_offline_time_and_a_restart_in_their_order(tmp_path, receiver):
     seen, receiver.broken = failovers("db2", "db1"), True
     with Receiver().running() as other:
