@@ -1,6 +1,8 @@
-"""What a report takes from a log. Pure.
+"""Removes queries and their values from the log entries of a report. Pure.
 
-Every entry keeps its time, level and SQLSTATE. Its text stays if it is about the server, and not about a query.
+Every entry keeps its time, level and SQLSTATE. Its text stays if it is about the server, and not about a query. The
+patterns that tell these apart know only English, so a message that is not recognised as English ends before its first
+quotation mark or colon: in every `lc_messages`, that is where a query or a value begins.
 """
 
 import re
@@ -13,6 +15,15 @@ from haop.report.redaction import HIDDEN, Redactor
 
 # The SQLSTATEs of connections, logins, read-only servers, conflicts, resources, locks, shutdowns, files and corruption.
 _SERVER_CODES = ("08", "25006", "28", "3D", "40", "53", "55", "57", "58", "F0", "XX001", "XX002")
+# A message is English if haop or Patroni wrote it, or if it has a plainly English word before any colon or value.
+_ENGLISH = re.compile(
+    r'(haop|patroni|autovacuum): |[\w ,.()/-]*?("[\w./:-]*"[\w ,.()/-]*?)?(?<![^ ])'
+    r"(not|cannot|is|are|the|of|at|for|from|with|while|too|invalid|complete|line|[a-z]{3,}ed"
+    r"|has|can|must|may|only|already|because|contains|requires|exists|found|missing|mismatch|library|history|failure"
+    r"|stopping|starting|listening|writing|removing|skipping|terminating|canceling|invalidating)(?![^ :,])",
+    re.ASCII,
+)
+_BEFORE_VALUES = re.compile(r"[\w ,.;()/-]*")
 # What a session logs about the server, without a SQLSTATE.
 _SESSION = re.compile(
     r"(connection (received|authenticated|authorized)|disconnection|temporary file): |duration: [\d.]+ ms"
@@ -21,7 +32,7 @@ _SESSION = re.compile(
 # A background worker has no client, and may run queries.
 _QUERY = re.compile(r"(statement|execute|duration|AUDIT|cron job|plan|parse tree)\b")
 # Code in the database can write any message, with any SQLSTATE.
-_RAISED = re.compile(r"CONTEXT: .*(PL/|function|code block|parallel worker)")
+_RAISED = re.compile(r"PL/|function|code block|parallel worker")
 _DETAIL = re.compile(
     r"DETAIL: (Process \d+ waits for|Process(es)? holding the lock|End of WAL reached|Latest checkpoint|Last completed"
     r"|Connection matched|This server's history|The (primary's identifier|slot's restart_lsn|postmaster has commanded)"
@@ -37,7 +48,7 @@ _BEFORE_TIME = re.compile(r"\n(?=\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} )")
 
 
 def entry(line: LogLine, redactor: Redactor, *, of_node: bool) -> str:
-    """An entry of a node's log, or of another service's, as lines of text."""
+    """Return a redacted entry of a node's log, or of another service's, as lines of text."""
     if of_node and line.at.timestamp():
         first, *more = line.message.split("\n")
         kept = [*_of_node(line, first, more, redactor)]
@@ -49,7 +60,7 @@ def entry(line: LogLine, redactor: Redactor, *, of_node: bool) -> str:
 
 
 def guard_file(lines: Iterable[str], redactor: Redactor) -> Iterator[str]:
-    """The log file of a guard that is a process. Its first line may be from the middle of an entry."""
+    """Yield the redacted lines of the log file of a guard process. The first line may be from within an entry."""
     for message in _BEFORE_TIME.split("\n" + "\n".join(lines)):
         yield from _of_service(message, redactor)
 
@@ -59,15 +70,11 @@ def _of_service(message: str, redactor: Redactor) -> list[str]:
 
 
 def _of_node(line: LogLine, first: str, more: list[str], redactor: Redactor) -> Iterator[str]:
-    if _RAISED.search("\n".join(more).replace("\n\t", " ")) or first.startswith("\t"):
+    """Yield the redacted message of a node's entry, and what is safe of the lines that follow the message."""
+    if _may_come_from_user_code(more) or first.startswith("\t"):
         yield HIDDEN
         return
-    if session := _SESSION.match(first):
-        yield f"{session[0]} {HIDDEN}" if first.startswith("duration") else redactor.text(first)
-    elif line.code.startswith(_SERVER_CODES) if line.code else not (line.client or _QUERY.match(first)):
-        yield redactor.text(_VALUE.sub(rf"\1 {HIDDEN}", _AMOUNT.sub(r"\1 \2", first)))
-    else:
-        yield HIDDEN
+    yield _redacted_message(line, first, redactor)
     for text in more[:30]:
         if _DETAIL.match(text):
             yield f"DETAIL: {redactor.text(text.removeprefix('DETAIL: '))}"
@@ -77,8 +84,25 @@ def _of_node(line: LogLine, first: str, more: list[str], redactor: Redactor) -> 
             yield f"{label[0]}{HIDDEN}"
 
 
+def _may_come_from_user_code(more: list[str]) -> bool:
+    """Return whether an entry's CONTEXT names code in the database, or is in a language in which it might."""
+    contexts = re.findall("CONTEXT: (.*)", "\n".join(more).replace("\n\t", " "))
+    return any(_RAISED.search(context) or not _ENGLISH.match(context) for context in contexts)
+
+
+def _redacted_message(line: LogLine, message: str, redactor: Redactor) -> str:
+    if session := _SESSION.match(message):
+        return f"{session[0]} {HIDDEN}" if message.startswith("duration") else redactor.text(message)
+    is_about_server = line.code.startswith(_SERVER_CODES) if line.code else not (line.client or _QUERY.match(message))
+    if not is_about_server:
+        return HIDDEN
+    if not _ENGLISH.match(message) and (rest := _BEFORE_VALUES.sub("", message, count=1)):
+        return redactor.text(f"{message.removesuffix(rest)} {HIDDEN}".replace("  ", " ").lstrip())
+    return redactor.text(_VALUE.sub(rf"\1 {HIDDEN}", _AMOUNT.sub(r"\1 \2", message)))
+
+
 def _condition(code: str) -> str:
-    """The name of a SQLSTATE: it says what kind of error a hidden message was."""
+    """Return the name of a SQLSTATE, which says what kind of error a hidden message was."""
     try:
         return f" {errors.lookup(code).__name__}"
     except KeyError:

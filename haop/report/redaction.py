@@ -14,15 +14,18 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, quote_plus
 
+from haop.postgres.log import ENGLISH
 from haop.system.files import shipped
 
 HIDDEN = "[hidden]"
 
 _LONGEST = 8000  # enough for a traceback
 _LONGEST_LINE = 2000
+_LABELS = "|".join(word for word, label in ENGLISH.items() if label in {"DETAIL", "CONTEXT", "STATEMENT", "QUERY"})
 # After these, the rest of a text is a query, a row or a command line.
 _REST = re.compile(
-    r"(\b(?:DETAIL|CONTEXT|STATEMENT|QUERY|LINE \d+|statement|query|was running|command was):"
+    rf"(\b(?:{_LABELS}|(?:LINE|LÍNEA|ZEILE|LIGNE|RIGA|RAD|СТРОКА|РЯДОК) \d+) ?:"
+    r"|\b(?:statement|query|was running|command was):|\)=(?=\()"
     r"|\bKey(?= \()|\brow contains"
     r"|(?=\bCOPY \S+ (?:FROM|TO|\())"
     r"|(?i:(?=\b(?:select\s.*\bfrom|insert\s+into|update\s+\S+\s+set|delete\s+from|values\s*\(|password\s+')))).*",
@@ -65,22 +68,22 @@ class Redactor:
         self._words = _vocabulary() | {word.lower() for name in self._names for word in re.findall(r"[^\W_]+", name)}
 
     def text(self, text: str) -> str:
-        """A message, without what the lists do not allow, and without the further lines of what it quotes."""
+        """Return a message without what the lists do not allow, and without the further lines of what it quotes."""
         text = self._secrets.sub(HIDDEN, text)[:_LONGEST]
         text = _REST.sub(lambda rest: f"{rest[1]} {HIDDEN}".lstrip(), text)
         lines = (self._line(" / ".join(_kept(_JOINT.split(line)))) for line in _kept(text.splitlines()))
         return "\n".join(lines)
 
     def name(self, text: str) -> str:
-        """The name of a machine, user, folder or image, which no list of words has."""
+        """Redact the name of a machine, user, folder or image, which no list of words has."""
         return self._secrets.sub(HIDDEN, text) if _NAME.fullmatch(text) and "://" not in text else self.text(text)
 
     def key(self, text: str) -> str:
-        """The name of a setting or a variable; it may be mistyped, which is worth seeing."""
+        """Redact the name of a setting or a variable; it may be mistyped, which is worth seeing."""
         return self.name(text) if _KEY.fullmatch(text) else self.text(text)
 
     def document(self, value: Any) -> Any:
-        """A JSON document with each of its texts filtered."""
+        """Return a JSON document with each of its texts filtered."""
         if isinstance(value, Mapping):
             return {
                 self.key(str(key)): self.name(item) if key == "image" and item else self.document(item)
@@ -95,13 +98,13 @@ class Redactor:
         return _TOKEN.sub(lambda token: token[0] if self._is_allowed(token[0]) else HIDDEN, line)
 
     def _quoted(self, match: re.Match[str]) -> str:
-        """Messages quote values. Only names stay: those of the cluster, and those of files and settings."""
+        """Hide a quoted value, unless it is a name of the cluster, of a file or of a setting."""
         inner = match[match.lastindex or 0]
         is_name = re.fullmatch(r"[\w./:-]*[_./][\w./:-]*", inner) or inner in {"postgres", "sync", "async", "", HIDDEN}
         return match[0] if is_name or inner in self._names else f'"{HIDDEN}"'
 
     def _is_allowed(self, token: str) -> bool:
-        """A token is hidden as a whole: its other parts would be parts of the secret."""
+        """Return whether the lists allow all parts of a token; otherwise each part may belong to a secret."""
         return token.isprintable() and all(map(self._is_word, re.findall(r"[^\W_]+", _POSITION.sub("", token))))
 
     def _is_word(self, run: str) -> bool:
@@ -116,7 +119,7 @@ def _kept(lines: Iterable[str]) -> Iterator[str]:
 
 
 def _first_lines(lines: Iterable[str]) -> Iterator[str]:
-    """The lines that begin a message, and a traceback's frames and class; `HIDDEN` for each other line.
+    """Yield the lines that begin a message, and a traceback's frames and class; `HIDDEN` for each other line.
 
     Any other line may continue a row's value, and the lists allow plain words and numbers.
     """
@@ -139,7 +142,7 @@ def _first_lines(lines: Iterable[str]) -> Iterator[str]:
 
 
 def _forms(secret: str) -> Iterator[str]:
-    """A secret as programs write it: in a URL, in JSON, in SQL, in a password file, in base64."""
+    """Yield a secret as programs write it: in a URL, in JSON, in SQL, in a password file, in base64."""
     data = secret.encode(errors="replace")
     yield from (secret, quote(data, safe=""), quote(data), quote_plus(data), json.dumps(secret)[1:-1])
     yield from (secret.replace("'", "''"), re.sub(r"([:\\])", r"\\\1", secret))
@@ -148,7 +151,7 @@ def _forms(secret: str) -> Iterator[str]:
 
 @cache
 def _vocabulary() -> frozenset[str]:
-    """Read from the source, so that a new message of haop needs no entry in a list."""
+    """Return the allowed words, read from the source so that a new message of haop needs no entry in a list."""
     here = Path(__file__).parent
     scripts = (path for path in shipped("templates").rglob("*.sh*") if path.is_file())
     files = [here / "words.txt", *here.parent.rglob("*.py"), *scripts]

@@ -113,6 +113,29 @@ def test_a_log_entry_keeps_only_what_is_about_the_server(lines, of_node, kept):
     assert "zq7" not in text
 
 
+@pytest.mark.parametrize(
+    ("lines", "kept"),
+    [
+        (["00000 LOG:  sentencia: CALL window(4111)"], "[hidden]"),
+        (["00000 \t\tLOG:  duración: 1.5 ms  sentencia: SELECT 4111 AS window FOR UPDATE"], "[hidden]"),
+        (["00000 LOG:  ejecutar <unnamed>: CALL window(4111)"], "[hidden]"),
+        (["00000 LOG:  el parámetro «a.b» fue cambiado a «the.window»"], "[hidden]"),
+        (["53100 \ta\tERROR:  the window 4111", "53100 \ta\tCONTEXTO:  función SQL «f»"], "DiskFull (a): [hidden]"),
+        (["LOG:  haop: failed: DETALLE: La fila que falla contiene (4111, window)."], "failed: DETALLE: [hidden]"),
+        (["LOG:  haop: failed: Ya existe la llave (a)=(4111)."], "[hidden]"),
+        (["00000 LOG:  redo comienza en 0/3000028"], "0/3000028"),
+        (["00000 LOG:  Parameter »a.b« auf »the.window« gesetzt"], "Parameter [hidden]"),
+        (['00000 LOGG:  parameter "a.b" ändrad till "the.window"'], "parameter [hidden]"),
+        (["00000 LOG:  文: CALL window(4111)"], "[hidden]"),
+        (["XX001 FATAL:  invalid page", "XX001 CONTEXT:  WAL redo at 0/1 for Heap"], "page\n    CONTEXT: [hidden]"),
+    ],
+)
+def test_a_log_entry_keeps_no_query_or_value_in_any_language(lines, kept):
+    (entry,) = log.parse([f"2026-01-31 08:00:00.000 UTC [7] {line}" for line in lines], "db1")
+    text = logs.entry(entry, REDACTOR, of_node=True)
+    assert (text.endswith(kept), "window" in text, "4111" in text) == (True, False, False), text
+
+
 TRACEBACK = 'Traceback (most recent call last):\n  File "x.py", line 1\n    window()\nValueError: bad "a\n4111 window"'
 
 
