@@ -8,19 +8,41 @@ dump() {  # into the pipe that `restore_dump` reads
     exec 7>&-
 }
 
-without_superuser() {  # copies a dump, without the creation of the role that initdb has created
-    statement="CREATE ROLE \"$(printf '%s' "$HAOP_SUPERUSER" | sed 's/"/""/g')\";"
-    while IFS= read -r line; do
-        case $line in
-            "$statement") continue ;;
-            GRANT*' INHERIT '*) ;;
+# Copies the output of pg_dumpall --quote-all-identifiers, and changes two statements about roles, for which pg_dumpall has
+# no option. Text in quotes, such as a role's comment, is never taken for a statement. The databases pass unread.
+without_superuser() (  # a subshell, so that its variables are its own
+    creation="CREATE ROLE \"$(printf '%s' "$HAOP_SUPERUSER" | sed 's/"/""/g')\";"
+    while read_statement; do
+        if [ "$statement" = "$creation" ]; then continue; fi  # initdb has created that role
+        case $keywords in
+            GRANT*' INHERIT '*) ;;  # from PostgreSQL 16 or newer, whose grantors are valid
             # From 16 on, the grantor of a role needs its ADMIN OPTION, even a superuser. pg_upgrade omits it, too.
-            GRANT*' GRANTED BY '*';') line="${line% GRANTED BY *};" ;;
+            GRANT*' GRANTED BY ;') statement="$before_grantor;" ;;
         esac
-        printf '%s\n' "$line"
-        case $line in '\connect '*) break ;; esac  # the end of the roles
+        printf '%s\n' "$statement"
+        case $keywords in '\connect '*) break ;; esac  # the end of the roles
     done
     cat
+)
+
+# Reads a line of a dump, and further lines while a quote is open. Sets `statement`, `keywords` (the statement without
+# its quoted names and strings) and, if the statement has GRANTED BY, `before_grantor`.
+read_statement() {
+    IFS= read -r statement || return
+    keywords='' rest=$statement
+    case $statement in --*) return 0 ;; esac
+    while :; do
+        unquoted=${rest%%[\"\']*}
+        keywords=$keywords$unquoted rest=${rest#"$unquoted"}
+        case $unquoted in *' GRANTED BY ') before_grantor=${statement%" GRANTED BY $rest"} ;; esac
+        case $rest in '') return 0 ;; \"*) quote=\" ;; *) quote=\' ;; esac
+        until case $rest in ?*"$quote"*) true ;; *) false ;; esac; do
+            IFS= read -r rest || return 0
+            statement=$(printf '%s\n%s.' "$statement" "$rest")  # the dot keeps an empty last line
+            statement=${statement%.} rest=$quote$rest
+        done
+        rest=${rest#?*"$quote"}
+    done
 }
 
 restore_dump() {  # the new server keeps running
