@@ -1,44 +1,53 @@
-"""The script of psql that sets the passwords of `.env`, and creates haop's roles and database, before a node runs.
+"""Builds the psql script that sets the passwords of `.env` and creates haop's roles and database in an adoption.
 
-The endpoint can then log in as soon as a node runs. Verifiers are in variables, not in the text.
+It runs before the first node does, so that the endpoint can log in at once. The script is constant: names and
+verifiers are in environment variables.
 """
 
+import json
 from collections.abc import Mapping, Sequence
 
 from haop.adoption.facts import OldServer
-from haop.agent import maintenance
 from haop.application.adoption_record import Account
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
 from haop.postgres import roles as scram
 from haop.postgres.connection import query
 
-_DISABLE_LOGGING = (
-    "SET log_statement = 'none'; SET log_min_error_statement = 'panic'; SET log_min_duration_statement = -1;"
-)
-_CREATE = "SELECT 'CREATE ROLE {0} SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = '{0}') \\gexec"
-
 
 def script(
     cluster: Cluster, accounts: Sequence[Account], server: OldServer, known: Mapping[str, str]
 ) -> tuple[str, dict[str, str]]:
-    """The script and its environment variables; `known` are passwords by role, whose MD5 hashes become SCRAM."""
-    secrets, lines, variables = cluster.secrets, [_DISABLE_LOGGING], {}
+    """Return the psql script that sets up the roles of an adopted server, and the script's environment variables.
+
+    `known` are passwords by role, whose MD5 hashes become SCRAM.
+    """
+    values = {"HAOP_ACCOUNTS": _logins(cluster, accounts, server, known), "HAOP_ROLE_SETTINGS": _role_settings(cluster)}
+    # A database in SQL_ASCII rejects JSON's escapes.
+    variables = {name: json.dumps(value, ensure_ascii=False) for name, value in values.items()}
+    steps = query("adoption/accounts"), query("maintenance"), "\\gexec", query("adoption/role_settings"), query("roles")
+    return "\n".join(steps), variables
+
+
+def _logins(
+    cluster: Cluster, accounts: Sequence[Account], server: OldServer, known: Mapping[str, str]
+) -> list[dict[str, str]]:
+    """Return the roles that get a password, as `sql/accounts.sql` takes them."""
+    secrets = cluster.secrets
     md5 = [role.name for role in server.roles if role.name in known and not scram.is_verifier(role.verifier or "")]
-    changes = {name: (False, known[name]) for name in md5}
-    changes |= {account.name: (account.made, secrets.values[account.password_key]) for account in accounts}
-    for number, (name, (create, password)) in enumerate(changes.items()):
-        variables[f"HAOP_VERIFIER_{number}"] = scram.verifier(password)
-        quoted = name.replace('"', '""')
-        lines.append(f"\\getenv verifier HAOP_VERIFIER_{number}")
-        if create:
-            lines.append(_CREATE.format("postgres"))
-        rights = "LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS" if create else "LOGIN"
-        lines.append(f"ALTER ROLE \"{quoted}\" {rights} PASSWORD :'verifier';")
+    logins = {name: ("existing", known[name]) for name in md5}
+    for account in accounts:
+        logins[account.name] = "superuser" if account.made else "existing", secrets.values[account.password_key]
     if secrets.admin_user == ADMIN:
-        variables["HAOP_VERIFIER_ADMIN"] = scram.verifier(secrets.admin_password)
-        lines += [_CREATE.format(ADMIN), "\\getenv verifier HAOP_VERIFIER_ADMIN"]
-        lines.append(f"ALTER ROLE {ADMIN} LOGIN SUPERUSER PASSWORD :'verifier';")
+        logins[ADMIN] = "admin", secrets.admin_password
+    return [
+        {"name": name, "kind": kind, "verifier": scram.verifier(password)} for name, (kind, password) in logins.items()
+    ]
+
+
+def _role_settings(cluster: Cluster) -> dict[str, str]:
+    """Return the session settings from which `roles.sql` creates haop's roles, without the prefix `haop.`."""
+    secrets = cluster.secrets
     roles = {
         "owner": (cluster.project.spec.owner, secrets.database_password),
         "replication": (secrets.replication_user, secrets.replication_password),
@@ -48,9 +57,4 @@ def script(
     settings = {"adopted": "on"}
     for purpose, (name, password) in roles.items():
         settings |= {purpose: name, f"{purpose}_verifier": scram.verifier(password)}
-    lines += [query("maintenance"), "\\gexec", f"\\connect {maintenance.DATABASE}", _DISABLE_LOGGING]
-    for key, value in settings.items():
-        variables[f"HAOP_ROLES_{key.upper()}"] = value
-        lines.append(f"\\getenv value HAOP_ROLES_{key.upper()}")
-        lines.append(f"SELECT FROM set_config('haop.{key}', :'value', false);")
-    return "\n".join([*lines, query("roles")]), variables
+    return settings
