@@ -220,7 +220,7 @@ def _is_retry(before: Event, event: Event) -> bool:
 
 
 def _key(alert: Alert, finding: Finding) -> _Key:
-    """Return a problem's identity, which stays if its code changes within one alert, as from disk-short to disk-full."""
+    """Return a problem's identity, which survives a new code within one alert, as from disk-short to disk-full."""
     return alert.name, finding.code if alert is OTHER else "", None if alert.follows_primary else finding.node
 
 

@@ -24,7 +24,7 @@ _LONGEST_LINE = 2000
 _LABELS = "|".join(word for word, label in ENGLISH.items() if label in {"DETAIL", "CONTEXT", "STATEMENT", "QUERY"})
 # After these, the rest of a text is a query, a row or a command line.
 _REST = re.compile(
-    rf"(\b(?:{_LABELS}|(?:LINE|LÍNEA|ZEILE|LIGNE|RIGA|RAD|СТРОКА|РЯДОК) \d+) ?:"
+    rf"(\b(?:{_LABELS}|(?:LINE|LÍNEA|ZEILE|LIGNE|RIGA|RAD|СТРОКА|РЯДОК) \d+) ?:"  # noqa: RUF001 - Cyrillic
     r"|\b(?:statement|query|was running|command was):|\)=(?=\()"
     r"|\bKey(?= \()|\brow contains"
     r"|(?=\bCOPY \S+ (?:FROM|TO|\())"
