@@ -3,12 +3,11 @@
 A formatter may have changed its style, and the user may have added keys.
 """
 
-import json
 import re
 from collections.abc import Mapping, Sequence
 
 from haop.application import yaml_compose
-from haop.application.yaml_text import KeyPath, YamlText
+from haop.application.yaml_text import KeyPath, YamlText, dumps
 from haop.endpoint import adopted_service
 from haop.model import named_folder
 
@@ -41,7 +40,7 @@ def convert(yaml: YamlText, service: KeyPath, entries: Mapping[str, Sequence[str
     folder = yaml.value(file).removesuffix(named_folder.SERVICE_FILE)
     for key, value in reversed({named_folder.KEY: folder, **adopted_service.KEYS}.items()):
         if not yaml.find((*service, key)):  # the user's keys took precedence
-            yaml.insert(service, f"{key}: {json.dumps(value)}", after="extends")
+            yaml.insert(service, f"{key}: {dumps(value)}", after="extends")
     yaml.remove((*service, "extends"))
     for key, added in entries.items():
         if not yaml.find((*service, key)):

@@ -4,14 +4,13 @@ The user's edits and a formatter's style stay. A function that returns a changed
 is not YAML or the change cannot be made; an empty text stays empty. A function that only reads raises nothing.
 """
 
-import json
 import re
 from collections.abc import Callable, Sequence
 
 from haop.application import legacy_override, yaml_compose
 from haop.application.markers import BEGIN, BYTE_ORDER_MARK, END
 from haop.application.yaml_nodes import YamlError
-from haop.application.yaml_text import KeyPath, YamlText
+from haop.application.yaml_text import KeyPath, YamlText, dumps
 from haop.endpoint import adopted_service
 from haop.endpoint.config import settings_checksum
 from haop.errors import Refused
@@ -41,8 +40,8 @@ def heading(folder: str, service: str, *, over_hosts: bool = False) -> str:
 def entries(spec: ClusterSpec) -> dict[str, list[str]]:
     """Return the volumes, labels and environment variables that every adopted service has, each as YAML."""
     return {
-        "volumes": [json.dumps(adopted_service.MOUNT)],
-        "labels": [f"{name}: {json.dumps(value)}" for name, value in _labels(spec).items()],
+        "volumes": [dumps(adopted_service.MOUNT)],
+        "labels": [f"{name}: {dumps(value)}" for name, value in _labels(spec).items()],
         "environment": [f"{name}: {value}" for name, value in adopted_service.VARIABLES.items()],
     }
 
@@ -105,7 +104,7 @@ def with_mounts(text: str, targets: Sequence[str]) -> str:
             else:
                 yaml.set((*path, "target"), target)
         for target in reversed(targets[len(present) :]):
-            yaml.insert(volumes, json.dumps(f"{_EMPTY_VOLUME}:{target}"), after=present[-1][-1] if present else None)
+            yaml.insert(volumes, dumps(f"{_EMPTY_VOLUME}:{target}"), after=present[-1][-1] if present else None)
         for path in reversed(present[len(targets) :]):
             yaml.remove(path)
 
@@ -202,7 +201,7 @@ def _set_files_volume(yaml: YamlText, volumes: KeyPath, name: str) -> None:
 def _set_image(yaml: YamlText, service: KeyPath, image: str | None) -> None:
     """Add, change or remove the image that haop gives the service. An image or build of the user stays."""
     # Neither a pull nor a build of the service may give the nodes' tag to another image.
-    keys = {"image": json.dumps(image), "pull_policy": "missing", "build": "!reset null"}
+    keys = {"image": dumps(image), "pull_policy": "missing", "build": "!reset null"}
     named, policy, build = (yaml.find((*service, key)) for key in keys)
     is_haops = named and policy and build and (policy.text, build.tag) == ("missing", "!reset")
     if is_haops and image:

@@ -1,9 +1,7 @@
 """Reads and edits a service's labels, environment and networks, which Compose takes as a mapping or a list. Pure."""
 
-import json
-
 from haop.application.yaml_nodes import YamlError
-from haop.application.yaml_text import KeyPath, YamlText
+from haop.application.yaml_text import KeyPath, YamlText, dumps
 
 
 def find_entry(yaml: YamlText, section: KeyPath, name: str) -> KeyPath | None:
@@ -33,7 +31,7 @@ def add_entry(yaml: YamlText, section: KeyPath, name: str, scalar: str | None = 
     if find_entry(yaml, section, name):
         return
     if _is_list(yaml, section):
-        yaml.insert(section, json.dumps(f"{name}={YamlText(scalar).value((0,))}") if scalar else name)
+        yaml.insert(section, dumps(f"{name}={YamlText(scalar).value((0,))}") if scalar else name)
     else:
         yaml.insert(section, f"{name}: {scalar or 'null'}")
 

@@ -115,7 +115,7 @@ class YamlText:
     def _replace_scalar(self, node: Node, value: str, path: KeyPath) -> None:
         end = self._end(node)
         old = _ANCHOR_AND_TAG.sub("", self.text[node.start : end], count=1)
-        new = _quoted_like(old, value) if old else f" {json.dumps(value)}"
+        new = _quoted_like(old, value) if old else f" {dumps(value)}"
         node.kind, node.value = "scalar", value
         self._accept(self.text[: end - len(old)] + new + self.text[end:], path)
 
@@ -145,6 +145,12 @@ class YamlText:
         return at + len(self.text[at:].partition("\n")[0].removesuffix("\r"))
 
 
+def dumps(value: object) -> str:
+    """Return a value as one line of YAML: its JSON, but without surrogate pairs, which Compose rejects."""
+    literal = json.dumps(value, ensure_ascii=False)
+    return literal if max(literal) > "\uffff" else json.dumps(value)
+
+
 def _start(node: Node) -> int:
     return (node.key or node).start
 
@@ -154,7 +160,7 @@ def _quoted_like(old: str, value: str) -> str:
         return "'" + value.replace("'", "''") + "'"
     if not old.startswith('"') and _NEEDS_NO_QUOTES.fullmatch(value):
         return value
-    return json.dumps(value, ensure_ascii=all(ord(each) <= 0xFFFF for each in value))  # YAML has no surrogate pairs
+    return dumps(value)
 
 
 def _uneditable(path: KeyPath) -> YamlError:
