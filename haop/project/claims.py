@@ -5,9 +5,9 @@ A claim is a kernel lock in `guard/claims/` among the records, so it ends with i
 
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from pathlib import Path
 
 from haop.project import Project, guard_hold, locks
+from haop.state.core.failover import CLAIM
 
 HONOURED = "claims"  # in the record of a guard's lock; guards of earlier releases know only the hold
 
@@ -25,7 +25,7 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
         if names and project.spec.deployment.has_guard:
             for name in names:
                 with suppress(OSError):  # a full disk
-                    held.enter_context(locks.locked(project.records.parent, _folder(project) / name, {}))
+                    held.enter_context(locks.locked(project.records.parent, CLAIM.named(name).path(project), {}))
             if cloning or _are_honoured(project, names):
                 guard_hold.await_action(project)
             else:
@@ -35,7 +35,7 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
 
 def claimed(project: Project) -> frozenset[str]:
     with suppress(FileNotFoundError):
-        return frozenset(path.name for path in _folder(project).iterdir() if locks.holder(path))
+        return frozenset(path.name for path in CLAIM.path(project).parent.iterdir() if locks.holder(path))
     return frozenset()
 
 
@@ -49,7 +49,3 @@ def may_stop(project: Project, name: str) -> bool:
 def _are_honoured(project: Project, names: Collection[str]) -> bool:
     guard = locks.holder(guard_hold.lock_file(project))
     return (guard is None or HONOURED in guard) and claimed(project).issuperset(names)
-
-
-def _folder(project: Project) -> Path:
-    return project.records / "guard" / "claims"

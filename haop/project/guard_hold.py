@@ -16,6 +16,7 @@ from typing import Any
 
 from haop.errors import DeadlineExceeded
 from haop.project import Project, actor, locks
+from haop.state.core.failover import ACTING_LOCK, GUARD_LOCK, PROMOTION_LOCK, QUEUE_LOCK
 from haop.system import mirror, pids, state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
 from haop.system.files import sync_folder
@@ -65,16 +66,16 @@ def prepare(project: Project) -> None:
     path = ACTING.path(project)
     state_file.make_folder(path.parent)
     path.touch(mode=0o644)
-    _queue_file(path).touch(mode=0o644)
+    QUEUE_LOCK.path(project).touch(mode=0o644)
 
 
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
     """For the guard: whether it may act now. While the context is open no command moves the primary."""
-    if locks.holder(_queue_file(path := ACTING.path(project))) or project.is_home_lost:
+    if locks.holder(QUEUE_LOCK.path(project)) or project.is_home_lost:
         yield False
         return
-    with locks.locked(project.records.parent, path, {"command": _GUARD}, keep_file=True) as acquired:
+    with locks.locked(project.records.parent, ACTING.path(project), {"command": _GUARD}, keep_file=True) as acquired:
         yield acquired is not None
 
 
@@ -146,20 +147,20 @@ def _in_turn(project: Project, path: Path, record: Mapping[str, str], seconds: f
     def attempt() -> ExitStack | None:
         if not (taken := take(path)):
             with suppress(OSError):  # a full disk
-                queue.enter_context(take(_queue_file(path)) or ExitStack())
+                queue.enter_context(take(QUEUE_LOCK.path(project)) or ExitStack())
         return taken
 
     with ExitStack() as queue:
         return wait_until(attempt, deadline=seconds, pause=0.05, waiting_for=waiting_for, hint="haop guard status")
 
 
-ACTING = locks.Reentrant("guard/acting", _acquire)
+ACTING = locks.Reentrant(ACTING_LOCK, _acquire)
 
 
 @contextmanager
 def hold_promotion(project: Project) -> Iterator[None]:
     """For the drill that kills the guard: while the context is open, a failover waits after the fence."""
-    with locks.locked(project.records.parent, _promotion_file(project), {}):
+    with locks.locked(project.records.parent, PROMOTION_LOCK.path(project), {}):
         yield
 
 
@@ -167,7 +168,7 @@ def await_promotion_allowed(project: Project) -> None:
     """For the guard, after the fence: wait while a running drill holds the promotion, for some seconds at most."""
     with suppress(DeadlineExceeded):
         wait_until(
-            lambda: not locks.holder(_promotion_file(project)),
+            lambda: not locks.holder(PROMOTION_LOCK.path(project)),
             deadline=_PROMOTION_SECONDS,
             waiting_for="the drill to allow the promotion",
         )
@@ -190,7 +191,7 @@ def command(project: Project) -> str | None:
 
 def held_by(project: Project) -> locks.Holder | None:
     """The command that keeps the guard from acting. A waiter does so only if it was suspended, as by Ctrl-Z."""
-    return locks.Holder.of(holder(project) or locks.holder(_queue_file(ACTING.path(project))))
+    return locks.Holder.of(holder(project) or locks.holder(QUEUE_LOCK.path(project)))
 
 
 def will_act(project: Project) -> bool:
@@ -294,15 +295,7 @@ def down_since(project: Project) -> datetime | None:
 
 def lock_file(project: Project) -> Path:
     """The lock that the guard holds as long as it runs."""
-    return _file(project, "lock")
-
-
-def _queue_file(acting: Path) -> Path:
-    return acting.with_name("next")
-
-
-def _promotion_file(project: Project) -> Path:
-    return _file(project, "promotion-held")
+    return GUARD_LOCK.path(project)
 
 
 def _pause_file(project: Project) -> Path:

@@ -21,6 +21,8 @@ from typing import Any, Self
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.project import Project, actor
+from haop.state.core.operations import COMMAND_LOCK
+from haop.state.record import Entry
 from haop.system import mirror, pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
@@ -39,14 +41,14 @@ class _Taken:
 class Reentrant:
     """A lock among the records that a process may take again: a demo runs commands, a drill uses parts of `up`."""
 
-    def __init__(self, name: str, take: Callable[[Project, Path, str], AbstractContextManager[object]]) -> None:
+    def __init__(self, lock: Entry, take: Callable[[Project, Path, str], AbstractContextManager[object]]) -> None:
         """`take` gets the project, the lock's file and the command."""
-        self._name = name
+        self._lock = lock
         self._take = take
         self._held: dict[Path, _Taken] = {}  # by project
 
     def path(self, project: Project) -> Path:
-        return project.records / self._name
+        return self._lock.path(project)
 
     def command(self, project: Project) -> str | None:
         """The command for which this process holds the lock; None if it does not."""
@@ -121,7 +123,7 @@ def _take(project: Project, path: Path, command: str) -> Iterator[None]:
             yield
 
 
-COMMAND = Reentrant("lock", _take)
+COMMAND = Reentrant(COMMAND_LOCK, _take)
 
 
 class Held:

@@ -32,3 +32,4 @@ SALVAGE_LOCK = Entry(
 EVENTS = Entry("events.jsonl", about="The audit trail; see `haop events`.", deleted=Deleted.BY_USER, linked=True)
 ROTATED_EVENTS = Entry("events.jsonl.1", about="The audit trail before its last rotation.")
 PERMANENT_EVENTS = Entry("events.jsonl.2", about="The older events that explain an incident.", deleted=Deleted.BY_USER)
+COMMAND_LOCK = Entry("lock", about="The command that changes the cluster holds it.", kind=Kind.LOCK)
