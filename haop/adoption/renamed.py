@@ -13,6 +13,7 @@ from haop.model.hint import only_up
 from haop.operations.apply import saved
 from haop.project import CONFIG, Edit, guard_hold
 from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
+from haop.state.core.failover import PAUSE_DOWN
 from haop.system.progress import Progress
 
 
@@ -73,7 +74,7 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
         ):
             with guard_hold.hold(cluster.project):
                 if name not in spec.sidecars and not guard_hold.paused(cluster.project):
-                    guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # until `haop up` has started the node
+                    guard_hold.pause(cluster.project, None, PAUSE_DOWN)  # until `haop up` has started the node
                 cluster.runtime.stop(name)
                 containers.remove(name)
 

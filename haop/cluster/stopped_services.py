@@ -15,6 +15,7 @@ from haop.model.hint import only_up
 from haop.model.status import ClusterStatus
 from haop.project import guard_hold
 from haop.state.core import pairing, replacement
+from haop.state.core.failover import PAUSE_DOWN, PAUSE_STOPPED
 from haop.state.core.pairing import Stage
 from haop.state.core.replacement import Task
 
@@ -74,9 +75,9 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
         elsewhere = replace(outage, message=message, hint=hint_without_volume(node))
         return [elsewhere, *(replace(each, hint=None) for each in findings if each is not outage)]
     pause = guard_hold.paused(cluster.project)
-    if not (pause and pause.why in {guard_hold.DOWN, guard_hold.STOPPED}):
+    if not (pause and pause.why in {PAUSE_DOWN, PAUSE_STOPPED}):
         return findings
     stopped = replace(outage, message=f"{outage.message}: the cluster was stopped on purpose, with {pause.why}")
-    if pause.why == guard_hold.DOWN:  # one command starts them all
+    if pause.why == PAUSE_DOWN:  # one command starts them all
         findings = [replace(each, hint=None) if each.code in _STOPPED else each for each in findings]
     return [stopped if each is outage else each for each in findings]

@@ -26,6 +26,7 @@ from haop.operations import down
 from haop.postgres import control, replication
 from haop.project import Project, guard_hold, locks
 from haop.project.audit import audited
+from haop.state.core.failover import PAUSE_REPLACING, PAUSE_STOPPED
 from haop.system.tolerance import tolerated
 from haop.system.waiting import meanwhile, wait_until
 
@@ -115,7 +116,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
             outcome.detail = "the endpoint runs again; the nodes were not stopped"
             return None
         if not ((pause := guard_hold.paused(project)) and not pause.until):
-            guard_hold.pause(project, None, guard_hold.STOPPED)
+            guard_hold.pause(project, None, PAUSE_STOPPED)
         STOPPED_WITH_STACK.write(project, at.isoformat())
         with tolerated("after a prune, only haop up can start the nodes"):
             cluster.runtime.keep_for_start()
@@ -179,7 +180,7 @@ def _start(cluster: Cluster) -> None:
             for node in project.spec.nodes:
                 runtime.reconnect(node.name)
         return
-    if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == guard_hold.REPLACING):
+    if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == PAUSE_REPLACING):
         return
     try:
         with _after_commands(project), audited(project, "guard start with stack"):

@@ -127,7 +127,6 @@ class GuardFeature(Feature):
             process.forget_status(cluster.project)
 
     def after_deletion(self, cluster: Cluster) -> None:
-        guard_hold.forget_kept_pause(cluster.project)
         if not cluster.project.spec.application.volumes:  # that volume stays
             self.forget_timelines(cluster)
 

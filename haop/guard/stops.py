@@ -17,6 +17,7 @@ from haop.errors import HaopError
 from haop.guard.observations import View
 from haop.model.service import Request, State
 from haop.project import claims, guard_hold
+from haop.state.core.failover import PAUSE_DOWN, PAUSE_STOPPED
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 
@@ -75,7 +76,7 @@ class Stops:
         if all(name in due or runtime.state(name).state not in _ALIVE for name in self._nodes):
             _LOG.info("Docker stops all nodes: the guard waits until they are started again")
             try:
-                guard_hold.pause(project, None, guard_hold.STOPPED)
+                guard_hold.pause(project, None, PAUSE_STOPPED)
             except OSError:
                 self._is_unrecorded = True
 
@@ -99,7 +100,7 @@ class Stops:
 
     def is_recorded(self) -> bool:
         pause = guard_hold.paused(self._cluster.project)
-        return self._is_unrecorded or (pause is not None and pause.why in {guard_hold.DOWN, guard_hold.STOPPED})
+        return self._is_unrecorded or (pause is not None and pause.why in {PAUSE_DOWN, PAUSE_STOPPED})
 
     def is_stopped(self) -> bool:
         """Return whether Docker or `haop down` has stopped the nodes.

@@ -27,6 +27,7 @@ from haop.project.audit import audited
 from haop.runtimes.hosts import ssh
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.state.core import replacement
+from haop.state.core.failover import PAUSE_REPLACING
 from haop.state.core.move import Arrival, Departure
 from haop.system.progress import Progress
 
@@ -140,7 +141,7 @@ class _Move:
     def _stop_services(self) -> None:
         """Stop the old cluster's features, and pause its guard."""
         stop_features(self._old)
-        guard_hold.pause(self._old.project, None, guard_hold.REPLACING)
+        guard_hold.pause(self._old.project, None, PAUSE_REPLACING)
 
     def _record_stopping(self, primary: str) -> None:
         intent.begin(self._old.project, "move", primary)

@@ -14,6 +14,7 @@ from haop.project import Project, guard_hold, intent, losses, moved
 from haop.project.audit import audited
 from haop.state import declarations
 from haop.state.core import pairing
+from haop.state.core.failover import PAUSE_DOWN, PAUSE_REPLACING
 from haop.state.core.pairing import Stage
 from haop.state.record import Deleted
 from haop.system.progress import Progress
@@ -50,8 +51,8 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
         external_files.require_own_data(spec, cluster.engine.observe(), nodes)
     order = stop_order(cluster, nodes, orphans)
     pause = guard_hold.paused(cluster.project)
-    if (stop_features(cluster) or order) and not (pause and pause.why == guard_hold.REPLACING):
-        guard_hold.pause(cluster.project, None, guard_hold.DOWN)  # for a guard that systemd starts at boot
+    if (stop_features(cluster) or order) and not (pause and pause.why == PAUSE_REPLACING):
+        guard_hold.pause(cluster.project, None, PAUSE_DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:
         runtime.down(volumes=False, report=report)
         return ()

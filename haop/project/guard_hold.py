@@ -5,56 +5,26 @@ starts or moves a primary; the guard takes it for each action. It is released wh
 `guard/next`, and so comes before the guard's next action. For other nodes than the primary, see `claims.py`.
 """
 
-import json
 import signal
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 from haop.errors import DeadlineExceeded
 from haop.project import Project, actor, locks
-from haop.state.core.failover import ACTING_LOCK, GUARD_LOCK, PROMOTION_LOCK, QUEUE_LOCK
+from haop.state.core.failover import ACTING_LOCK, GUARD_LOCK, KEPT_PAUSE, PAUSE, PROMOTION_LOCK, QUEUE_LOCK, Pause
+from haop.state.record import Damaged
 from haop.system import mirror, pids, state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
 from haop.system.files import sync_folder
 from haop.system.waiting import wait_until
 
-# The reasons of the pauses that `haop up` ends. The guard ends the first two once Docker has started the nodes.
-DOWN, STOPPED, REPLACING = "haop down", "docker stop", "haop upgrade or haop move"
 _WAIT_SECONDS = 120.0
 _PROMOTION_SECONDS = 10.0  # a drill that is itself stopped must not prevent a failover
 _GUARD = "guard"
 _until_primary: dict[Path, ExitStack] = {}  # by project
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pause:
-    """A pause of the guard. Its end is stored for two clocks: the wall clock may be set, the other resets at boot."""
-
-    why: str
-    actor: str
-    at: str  # ISO 8601, UTC
-    until: str | None = None  # the same; None: indefinite
-    boot: str = ""
-    seconds: float = 0.0  # its end, in seconds of that boot
-
-    @property
-    def is_for_stop(self) -> bool:
-        """Whether haop has set it for nodes that are stopped on purpose; else it is an operator's."""
-        return self.why in {DOWN, STOPPED, REPLACING}
-
-    @property
-    def summary(self) -> str:
-        """Its end, who set it, and the reason."""
-        end = (
-            f"until {datetime.fromisoformat(self.until).astimezone():%Y-%m-%d %H:%M:%S}"
-            if self.until
-            else "indefinitely"
-        )
-        return f"{end} by {self.actor}: {self.why}"
 
 
 def prepare(project: Project) -> None:
@@ -228,23 +198,23 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
     former = paused(project)
     is_stopped = former is not None and former.is_for_stop
     if is_stopped and new_pause.until:
-        state_file.replace(_kept_pause_file(project), json.dumps(asdict(new_pause)))
+        KEPT_PAUSE.write(project, new_pause)
         if not down_since(project):  # the stop has ended meanwhile
             _restore_kept_pause(project)
         return new_pause
     if former and former.until and new_pause.is_for_stop:
-        state_file.replace(_kept_pause_file(project), json.dumps(asdict(former)))
+        KEPT_PAUSE.write(project, former)
     elif not (is_stopped and new_pause.is_for_stop):
-        forget_kept_pause(project)
-    state_file.replace(_pause_file(project), json.dumps(asdict(new_pause)))
+        KEPT_PAUSE.remove(project)
+    PAUSE.write(project, new_pause)
     return new_pause
 
 
 def resume(project: Project) -> Pause | None:
     """End the pause; returns the pause that was ended."""
     ended = paused(project)
-    forget_kept_pause(project)
-    state_file.remove(_pause_file(project))
+    KEPT_PAUSE.remove(project)
+    PAUSE.remove(project)
     return ended
 
 
@@ -254,32 +224,26 @@ def end_stop(project: Project) -> None:
         return
     _restore_kept_pause(project)
     if down_since(project):
-        state_file.remove(_pause_file(project))
+        PAUSE.remove(project)
         _restore_kept_pause(project)  # an operator may have set one meanwhile
 
 
 def _restore_kept_pause(project: Project) -> None:
     with suppress(FileNotFoundError):
-        _kept_pause_file(project).replace(_pause_file(project))
-        sync_folder(_pause_file(project).parent)
-        mirror.follow(_pause_file(project))
-        mirror.follow(_kept_pause_file(project))
-
-
-def forget_kept_pause(project: Project) -> None:
-    """Let no pause of an operator come back after the present stop."""
-    state_file.remove(_kept_pause_file(project))
+        KEPT_PAUSE.path(project).replace(PAUSE.path(project))
+        sync_folder(PAUSE.path(project).parent)
+        mirror.follow(PAUSE.path(project))
+        mirror.follow(KEPT_PAUSE.path(project))
 
 
 def paused(project: Project, now: Moment | None = None) -> Pause | None:
     """The current pause. Setting the wall clock neither ends nor prolongs it, unless the machine has been rebooted."""
     try:
-        found = Pause(**json.loads(_pause_file(project).read_text(encoding="utf-8")))
+        if not (found := PAUSE.read(project)):
+            return None
         until = datetime.fromisoformat(found.until) if found.until else None
-    except FileNotFoundError:
-        return None
-    except (OSError, ValueError, TypeError):
-        return Pause(why=f"{_pause_file(project).name} is unreadable", actor="an unknown user", at="an unknown time")
+    except (Damaged, OSError, ValueError):
+        return Pause(why=f"{PAUSE.path(project).name} is unreadable", actor="an unknown user", at="an unknown time")
     if until is None:
         return found
     now = now or moment()
@@ -296,15 +260,3 @@ def down_since(project: Project) -> datetime | None:
 def lock_file(project: Project) -> Path:
     """The lock that the guard holds as long as it runs."""
     return GUARD_LOCK.path(project)
-
-
-def _pause_file(project: Project) -> Path:
-    return _file(project, "pause.json")
-
-
-def _kept_pause_file(project: Project) -> Path:
-    return _file(project, "kept-pause.json")  # a guard of an earlier release could not read another key in pause.json
-
-
-def _file(project: Project, name: str) -> Path:
-    return project.records / "guard" / name

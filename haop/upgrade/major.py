@@ -24,6 +24,7 @@ from haop.postgres import replication
 from haop.project import Project, data_version, guard_hold
 from haop.project.audit import audited
 from haop.state.core import replacement
+from haop.state.core.failover import PAUSE_REPLACING
 from haop.state.core.operations import TRENDS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -143,7 +144,7 @@ def _switch(conversion: Conversion, begun: UpgradeRecord, progress: Progress) ->
         with progress.step("checkpoint; the clone catches up"):
             records.write(old.project, begun, Phase.SWITCHING)
             stop_features(old)
-            guard_hold.pause(old.project, None, guard_hold.REPLACING)
+            guard_hold.pause(old.project, None, PAUSE_REPLACING)
             _exclude_others(old, progress)
             if isinstance(old.engine, Upgradable):
                 old.engine.keep_primary(node)
@@ -287,7 +288,7 @@ def go_back(project: Project, begun: UpgradeRecord, progress: Progress, lost: st
         outcome.detail, outcome.loss = f"to PostgreSQL {begun.before.postgres}", lost
         begun = records.write(project, begun, Phase.RETURNING)
         stop_features(old)
-        guard_hold.pause(project, None, guard_hold.REPLACING)
+        guard_hold.pause(project, None, PAUSE_REPLACING)
         _exclude_others(old, progress)
         with planned_stop(new, force=True, cancellable=False) as note:
             with progress.step(f"put the data of PostgreSQL {begun.before.postgres} back"):

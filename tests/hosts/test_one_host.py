@@ -21,6 +21,7 @@ from haop.operations import desired_configuration, status
 from haop.operations.apply import apply
 from haop.operations.up import up
 from haop.project import actor, guard_hold, load, toml_text
+from haop.state.core.failover import PAUSE_DOWN
 from haop.system.programs import run
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
@@ -61,7 +62,7 @@ def test_last_primary_stays_primary_after_killed_down(shop: Cluster) -> None:
     Patroni would promote a standby that lacks the last writes.
     """
     primary = support.primary_of(shop)
-    guard_hold.pause(shop.project, None, guard_hold.DOWN)
+    guard_hold.pause(shop.project, None, PAUSE_DOWN)
     for node in shop.project.spec.nodes:
         if node.name != primary:
             shop.runtime.stop(node.name)

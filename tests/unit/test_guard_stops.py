@@ -7,6 +7,7 @@ import pytest
 from haop.guard import stops
 from haop.model.service import ServiceState, State
 from haop.project import guard_hold
+from haop.state.core.failover import PAUSE_DOWN, PAUSE_REPLACING, PAUSE_STOPPED
 
 
 class SlowDocker:
@@ -28,7 +29,7 @@ def stopped(tmp_path, monkeypatch):
     docker, nodes = SlowDocker(), [SimpleNamespace(name=name) for name in ("db1", "db2")]
     project = SimpleNamespace(is_home_lost=False, records=tmp_path / ".haop", spec=SimpleNamespace(nodes=nodes))
     guard_hold.prepare(project)
-    guard_hold.pause(project, None, guard_hold.STOPPED)
+    guard_hold.pause(project, None, PAUSE_STOPPED)
     monkeypatch.setattr(stops, "time", SimpleNamespace(monotonic=lambda: docker.now))
     return stops.Stops(SimpleNamespace(project=project, runtime=docker)), docker
 
@@ -53,7 +54,7 @@ def pause_after_start(stopped):
     return guard_hold.paused(watcher._cluster.project)
 
 
-@pytest.mark.parametrize("reasons", [[guard_hold.STOPPED], [guard_hold.REPLACING, guard_hold.DOWN]], ids=len)
+@pytest.mark.parametrize("reasons", [[PAUSE_STOPPED], [PAUSE_REPLACING, PAUSE_DOWN]], ids=len)
 def test_a_timed_pause_outlasts_a_stop(stopped, reasons):
     project = stopped[0]._cluster.project
     guard_hold.resume(project)
@@ -66,16 +67,16 @@ def test_a_timed_pause_outlasts_a_stop(stopped, reasons):
 def test_a_pause_that_was_ended_during_a_stop_does_not_come_back(stopped):
     project = stopped[0]._cluster.project
     guard_hold.pause(project, 1800, "disk snapshot")
-    guard_hold.pause(project, None, guard_hold.STOPPED)
+    guard_hold.pause(project, None, PAUSE_STOPPED)
     guard_hold.resume(project)
-    guard_hold.pause(project, None, guard_hold.STOPPED)
+    guard_hold.pause(project, None, PAUSE_STOPPED)
     assert pause_after_start(stopped) is None
 
 
 def test_down_and_up_end_an_indefinite_pause(stopped):
     project = stopped[0]._cluster.project
     guard_hold.pause(project, None, "disk snapshot")
-    guard_hold.pause(project, None, guard_hold.DOWN)
+    guard_hold.pause(project, None, PAUSE_DOWN)
     assert pause_after_start(stopped) is None
 
 
