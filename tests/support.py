@@ -32,12 +32,13 @@ from haop.operations.init import InitOptions, initialise
 from haop.operations.up import up
 from haop.postgres.binaries import installation, installations
 from haop.postgres.connection import Login, connected
-from haop.project import load, losses
+from haop.project import load
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.runtimes.local import data, preflight
 from haop.runtimes.local.processes import port_holder
 from haop.runtimes.local.runtime import LocalRuntime
+from haop.state.core.failover import OPEN_LOSSES
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.progress import NO_PROGRESS, NoProgress
@@ -467,7 +468,7 @@ def promote_without_salvage(cluster: Cluster) -> Promotion:
     """Fail over, and leave the WAL that only the dead primary has on its disk, and acknowledge that loss."""
     policy = PromotionPolicy(salvage=False, accept=Accept.LOSS)
     done = Failover(streaming(cluster), None, policy).run(NO_PROGRESS, ignore_event)
-    losses.forget(cluster.project)
+    OPEN_LOSSES.remove(cluster.project)
     return done
 
 

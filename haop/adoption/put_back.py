@@ -16,6 +16,7 @@ from haop.operations.apply import apply
 from haop.project import losses
 from haop.project.audit import audited
 from haop.state.core import replacement
+from haop.state.core.failover import OPEN_LOSSES
 from haop.system.progress import Progress
 
 
@@ -87,7 +88,7 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
         except NoPrimary:  # that node was the primary
             with progress.step("promote a standby"):
                 if failover.execute(cluster, None, ignore_event).node in complete:
-                    losses.forget(cluster.project)  # without the primary's disk, the failover cannot know that
+                    OPEN_LOSSES.remove(cluster.project)  # without the primary's disk, the failover cannot know that
         return up.up(cluster, progress)
 
 

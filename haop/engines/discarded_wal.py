@@ -12,6 +12,7 @@ from typing import Protocol
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.project import Project, locks, losses
+from haop.state.core.failover import Loss
 from haop.state.core.operations import SALVAGE, SALVAGE_LOCK
 from haop.system import mirror, state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -123,7 +124,7 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
                 if meta.lost:
                     losses.add(project, _loss(meta, target))
                 elif (report := partial / name / "loss.json").exists():  # under Patroni; etcd may have lost its copy
-                    losses.add_reported(project, losses.Loss(**json.loads(report.read_bytes())))
+                    losses.add_reported(project, Loss(**json.loads(report.read_bytes())))
                 sync_folder(partial / name)
                 (partial / name).rename(target)
             mirror.copy(target)
@@ -136,8 +137,8 @@ def _collect_from(project: Project, store: Store, node: str) -> list[tuple[Path,
     return collected
 
 
-def _loss(meta: DiscardedWal, folder: Path) -> losses.Loss:
-    return losses.Loss(
+def _loss(meta: DiscardedWal, folder: Path) -> Loss:
+    return Loss(
         node=meta.node,
         timeline=meta.timeline,
         begin=Lsn.parse(meta.from_lsn).position,

@@ -10,6 +10,7 @@ from haop.postgres import control
 from haop.project import Project, losses
 from haop.runtimes.jobs import values
 from haop.state.core import pairing
+from haop.state.core.failover import Loss
 from haop.state.core.operations import SALVAGE
 from haop.state.core.pairing import Divergence, Pairing, Position, Stage
 
@@ -78,9 +79,7 @@ def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | No
     return None
 
 
-def _loss(found: Divergence, node: str, promoted: str, kept: str) -> losses.Loss:
+def _loss(found: Divergence, node: str, promoted: str, kept: str) -> Loss:
     why = f"{found.summary} had not reached {promoted} when that was promoted"
     end = found.end or None
-    return losses.Loss(
-        node=node, timeline=found.timeline, begin=found.begin, end=end, why=why, kept=kept if end else None
-    )
+    return Loss(node=node, timeline=found.timeline, begin=found.begin, end=end, why=why, kept=kept if end else None)

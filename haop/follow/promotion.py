@@ -22,6 +22,7 @@ from haop.operations.apply import apply
 from haop.project import Project, config_file, intent, load, losses
 from haop.project.audit import audited
 from haop.state.core import pairing, replacement
+from haop.state.core.failover import Loss
 from haop.state.core.pairing import Contact, Pairing, Stage
 from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS, Progress
@@ -141,7 +142,7 @@ def _take_back(cluster: Cluster, chosen: Plan) -> None:
     if not chosen.needs_word and ask(project, request, CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
         raise Refused(f"{own.peer} was promoted meanwhile", hint="see the state: haop status")
     if chosen.needs_word:
-        losses.add(project, losses.Loss(node=own.peer, timeline=0, begin=0, end=None, why="it did not answer"))
+        losses.add(project, Loss(node=own.peer, timeline=0, begin=0, end=None, why="it did not answer"))
     running_services.forget_source(project.records)  # of an earlier time as the follower
     intent.begin(project, COMMAND, own.former_primary or project.spec.nodes[0].name)  # `up` reinstates the last primary
     replacement.begin(project, COMMAND)
@@ -183,7 +184,7 @@ def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operato
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
         since = f", and has the commits up to {findings.moment(at)}" if (at := chosen.last_commit) else ""
         why = pairing.PROMOTED_ALONE + since
-        losses.add(project, losses.Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
+        losses.add(project, Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
     if not is_hand_over:
         serving.renew_service(cluster)
     return cluster

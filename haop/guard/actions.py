@@ -20,6 +20,7 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
 from haop.project import guard_hold, intent, losses, planned_work
+from haop.state.core.failover import Loss
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
@@ -212,7 +213,7 @@ class Actions:
     def report_lost_wal(self, before: WalPosition, now: WalPosition, why: str) -> None:
         """Report WAL that a primary lost in crash recovery. It cannot be repaired, but an operator must know."""
         node, cause = now.node, f"{now.node} recovered from a crash without them"
-        loss = losses.Loss(node=node, timeline=now.timeline, begin=now.lsn.position, end=before.lsn.position, why=cause)
+        loss = Loss(node=node, timeline=now.timeline, begin=now.lsn.position, end=before.lsn.position, why=cause)
         losses.add(self._cluster.project, loss)
         if self._problems.report(f"WAL of {node}", why, ttl=_LOST_WAL_SHOWN_SECONDS):
             self._record("guard lost WAL", "failed", node, why, time.monotonic(), loss=loss.extent)

@@ -3,59 +3,21 @@
 Over several hosts it is a copy of the record in etcd (`shared_losses`), for the time when etcd is down or has lost it.
 """
 
-import fcntl
-import json
 import logging
-import os
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, field, replace
-from pathlib import Path
+from dataclasses import asdict, replace
 
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.model.lsn import Lsn
-from haop.model.text import size
 from haop.project import Project
+from haop.state.core.failover import LOSSES_FOLDER, OPEN_LOSSES, Loss
+from haop.state.record import Damaged
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Loss:
-    """WAL that a primary had flushed, and that the cluster went on without."""
-
-    node: str
-    timeline: int
-    begin: int  # a WAL position
-    end: int | None  # None: unknown
-    why: str
-    kept: str | None = None  # where the WAL may still be
-    at: str = field(default_factory=lambda: f"{SYSTEM_CLOCK.now():%Y-%m-%d %H:%M:%S} UTC")  # when it was noticed
-
-    @property
-    def identity(self) -> tuple[str, int, int, int | None]:
-        """Two reports of one loss may differ in the other fields."""
-        return self.node, self.timeline, self.begin, self.end
-
-    @property
-    def extent(self) -> str:
-        """A phrase that completes "Lost: "."""
-        if self.end is None:
-            return f"the commits in the WAL of {self.node}{f' after {Lsn(self.begin)}' if self.begin else ''}"
-        span = f"{Lsn(self.begin)} to {Lsn(self.end)}"
-        return f"the commits in {size(self.end - self.begin)} of WAL of {self.node}, {span}"
-
-    def __str__(self) -> str:
-        kept = f"the WAL may still be in {self.kept}" if self.kept else "haop knows of no copy of that WAL"
-        return f"{self.extent} on timeline {self.timeline}, written before {self.at}: {self.why}; {kept}"
-
-    def overlaps(self, other: "Loss") -> bool:
-        is_same_wal = (self.node, self.timeline) == (other.node, other.timeline)
-        return is_same_wal and max(self.begin, other.begin) <= min(self.end or self.begin, other.end or other.begin)
 
 
 def read(project: Project) -> list[Loss]:
@@ -65,12 +27,9 @@ def read(project: Project) -> list[Loss]:
         HaopError: the record is damaged.
     """
     try:
-        return [Loss(**each) for each in json.loads(_path(project).read_bytes())]
-    except FileNotFoundError:
-        return []
-    except (ValueError, TypeError) as error:
-        hint = "look for losses in haop events, then remove the file"
-        raise HaopError(f"{_path(project)} is damaged", hint=hint) from error
+        return OPEN_LOSSES.read(project) or []
+    except Damaged as error:  # a failure and no refusal: the exit code is public
+        raise HaopError(f"{OPEN_LOSSES.path(project)} is damaged", hint=error.hint) from error
 
 
 def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
@@ -100,7 +59,7 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
             shared_losses.add(project, loss.identity, asdict(loss))
     if updated(known) != known:
         with suppress(OSError), _locked(project):  # a user who may only read the folder still sees the losses
-            _write(project, updated(read(project)))
+            OPEN_LOSSES.write(project, updated(read(project)))
     return updated(known)
 
 
@@ -124,7 +83,7 @@ def add(project: Project, loss: Loss) -> None:
                 known.remove(same)
                 begin, end = min(same.begin, loss.begin), max(same.end or 0, loss.end or 0) or None
                 loss = replace(loss, begin=begin, end=end, at=same.at, kept=loss.kept or same.kept)
-            _write(project, [*known, loss])
+            OPEN_LOSSES.write(project, [*known, loss])
     except (HaopError, OSError) as error:
         _LOG.warning("cannot store the loss of %s: %s", loss, error)
 
@@ -132,7 +91,7 @@ def add(project: Project, loss: Loss) -> None:
 def withdraw(project: Project, node: str) -> None:
     """Forget the losses of unknown extent of a node, which has told what it had."""
     with _locked(project):
-        _write(project, [each for each in read(project) if each.node != node or each.end is not None])
+        OPEN_LOSSES.write(project, [each for each in read(project) if each.node != node or each.end is not None])
 
 
 def add_reported(project: Project, loss: Loss) -> None:
@@ -140,7 +99,7 @@ def add_reported(project: Project, loss: Loss) -> None:
     with _locked(project):
         known = read(project)
         if all(each.identity != loss.identity for each in known):
-            _write(project, [*known, loss])
+            OPEN_LOSSES.write(project, [*known, loss])
 
 
 def acknowledge(project: Project) -> list[Loss]:
@@ -156,7 +115,7 @@ def acknowledge(project: Project) -> list[Loss]:
             if project.spec.hosts:
                 _close_for_all(project, loss)
             project.record("acknowledge", "done", at=SYSTEM_CLOCK.now(), node=loss.node, detail=f"lost: {loss}")
-        forget(project)
+        OPEN_LOSSES.remove(project)
     return known
 
 
@@ -171,32 +130,15 @@ def _close_for_all(project: Project, loss: Loss) -> None:
         ) from error
 
 
-def forget(project: Project) -> None:
-    state_file.remove(_path(project))
-
-
 def reserve(project: Project) -> None:
     """Reserve disk space for the record, if there is any: the disk may be full when it is needed."""
     with suppress(OSError), _locked(project):
-        state_file.reserve(_path(project))
+        OPEN_LOSSES.reserve(project)
 
 
 @contextmanager
 def _locked(project: Project) -> Iterator[None]:
-    """The guard adds losses even while a command runs. A lock on the folder needs no disk space."""
-    folder = _path(project).parent
-    state_file.make_folder(folder)
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    """Lock the record for a change: the guard adds losses even while a command runs."""
+    state_file.make_folder(LOSSES_FOLDER.path(project))
+    with OPEN_LOSSES.locked(project):
         yield
-    finally:
-        os.close(descriptor)
-
-
-def _write(project: Project, known: list[Loss]) -> None:
-    state_file.write(_path(project), json.dumps([asdict(each) for each in known]))
-
-
-def _path(project: Project) -> Path:
-    return project.records / "losses" / "open.json"

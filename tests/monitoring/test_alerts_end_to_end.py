@@ -23,6 +23,7 @@ from haop.drills import alerts as drills
 from haop.errors import DeadlineExceeded
 from haop.monitoring import channel
 from haop.project import guard_hold, losses
+from haop.state.core.failover import Loss
 from haop.system.clock import scaled
 from haop.system.waiting import meanwhile, wait_until
 from tests import support
@@ -144,7 +145,7 @@ def exceeded_while_the_disk_fills(site):
 @contextmanager
 def recorded_loss(site):
     """Only the record: tests/guard/test_commits_lost.py has real losses."""
-    losses.add(site.cluster.project, losses.Loss(node="db1", timeline=1, begin=1, end=2, why="a test"))
+    losses.add(site.cluster.project, Loss(node="db1", timeline=1, begin=1, end=2, why="a test"))
     yield
     site.haop("acknowledge")
 

@@ -27,6 +27,7 @@ from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.postgres.wal import Wal
 from haop.project import load_folder, losses
+from haop.state.core.failover import OPEN_LOSSES
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
@@ -63,7 +64,7 @@ def rejoin_all(cluster: Cluster) -> None:
     for node in found.nodes:
         if node.name != found.primary.name and not found.streams(node.name):
             rejoin.rejoin(cluster, node.name, ignore_event)
-    losses.forget(cluster.project)
+    OPEN_LOSSES.remove(cluster.project)
     support.await_health(cluster)
 
 

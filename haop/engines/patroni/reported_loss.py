@@ -10,6 +10,7 @@ from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError
 from haop.etcd import client
 from haop.project import losses, shared_losses
+from haop.state.core.failover import Loss
 
 _MARKS = "losses/primary/"
 
@@ -45,6 +46,6 @@ def report_removed_primaries(nodes: PatroniNodes) -> None:
         is_ours = mark["system"] == keys.get("initialize") and not commits_waited(keys, mark["timeline"])
         if fork and is_ours and (fork.timeline, fork.at.position) not in shared_losses.read(nodes.project).covered:
             why = f"Patroni promoted a standby that no commit waited for, and {name} was removed before it rejoined"
-            loss = losses.Loss(node=name, timeline=fork.timeline, begin=fork.at.position, end=None, why=why)
+            loss = Loss(node=name, timeline=fork.timeline, begin=fork.at.position, end=None, why=why)
             losses.add(nodes.project, loss)
         forget_primary(nodes, name)

@@ -23,6 +23,7 @@ from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promo
 from haop.model.service import State
 from haop.postgres import control, observe
 from haop.project import losses
+from haop.state.core.failover import Loss
 
 # The control file has only the last checkpoint. Segments that are kept for reuse have no valid record; the last
 # record of the newest other one may be followed by one that ends in the next segment.
@@ -162,7 +163,7 @@ def record_loss(nodes: PatroniNodes, name: str, history: History, verdict: Verdi
     if verdict.risk:
         holder = verdict.ahead or next(reversed(verdict.unknown), "the last primary")
         why = f"{name} became the primary; {verdict.risk}"
-        loss = losses.Loss(node=holder, timeline=history.timeline, begin=history.end.position, end=None, why=why)
+        loss = Loss(node=holder, timeline=history.timeline, begin=history.end.position, end=None, why=why)
         losses.add(nodes.project, loss)
 
 

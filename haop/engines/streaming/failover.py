@@ -35,6 +35,7 @@ from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.project import losses
 from haop.project.audit import record
+from haop.state.core.failover import Loss
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -196,7 +197,7 @@ class Failover:
         why = f"{name} was made primary again without them"
         kept = "the folder abandoned of the backups" if candidates.is_archive_ahead(members, own) else None
         timeline = members.promotions.timeline
-        losses.add(members.project, losses.Loss(node=later, timeline=timeline, begin=0, end=None, why=why, kept=kept))
+        losses.add(members.project, Loss(node=later, timeline=timeline, begin=0, end=None, why=why, kept=kept))
         unconfirmed_standbys.forget(members.project)  # it describes the commits of another primary
         for node in status.nodes:
             if members.role_on_disk(node.name) and own.is_behind(candidates.history_on_disk(members, node.name)):
@@ -320,7 +321,7 @@ class Failover:
 
     def _loss(
         self, standby: BoundedConnection, status: ClusterStatus, done: Promotion, own: History, verdict: Verdict
-    ) -> losses.Loss | None:
+    ) -> Loss | None:
         """Return the WAL that the standby lacks, or may lack.
 
         Returns None if the last primary's disk shows that there is none.
@@ -331,7 +332,7 @@ class Failover:
             salvaged = (self._read_last_primary(standby, status, done, highest, replay=False),)
             if salvaged[0].complete and not verdict.ahead:
                 return None
-        lost = partial(losses.Loss, timeline=own.timeline, begin=own.end.position)
+        lost = partial(Loss, timeline=own.timeline, begin=own.end.position)
         why = f"{done.node} was promoted without them"
         for each in salvaged:
             if each.node and (each.end > own.end if each.end else each.damaged):

@@ -1,9 +1,12 @@
 """The records that a failover depends on: locks, pauses, promotions, unconfirmed standbys and lost commits."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
+from haop.model.lsn import Lsn
+from haop.model.text import size
 from haop.state.record import Deleted, Entry, Kind, Record
+from haop.system.clock import SYSTEM_CLOCK
 
 GUARD_FOLDER = Entry(
     "guard", about="The records of the guard and of failovers.", kind=Kind.FOLDER, deleted=Deleted.BY_USER, linked=True
@@ -59,4 +62,51 @@ KEPT_PAUSE = Record(
     Pause,
     about="An operator's timed pause, which goes on after the present stop of the nodes.",
     deleted=Deleted.WITH_DATA,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """WAL that a primary had flushed, and that the cluster went on without."""
+
+    node: str
+    timeline: int
+    begin: int  # a WAL position
+    end: int | None  # None: unknown
+    why: str
+    kept: str | None = None  # where the WAL may still be
+    at: str = field(default_factory=lambda: f"{SYSTEM_CLOCK.now():%Y-%m-%d %H:%M:%S} UTC")  # when it was noticed
+
+    @property
+    def identity(self) -> tuple[str, int, int, int | None]:
+        """Two reports of one loss may differ in the other fields."""
+        return self.node, self.timeline, self.begin, self.end
+
+    @property
+    def extent(self) -> str:
+        """A phrase that completes "Lost: "."""
+        if self.end is None:
+            return f"the commits in the WAL of {self.node}{f' after {Lsn(self.begin)}' if self.begin else ''}"
+        span = f"{Lsn(self.begin)} to {Lsn(self.end)}"
+        return f"the commits in {size(self.end - self.begin)} of WAL of {self.node}, {span}"
+
+    def __str__(self) -> str:
+        kept = f"the WAL may still be in {self.kept}" if self.kept else "haop knows of no copy of that WAL"
+        return f"{self.extent} on timeline {self.timeline}, written before {self.at}: {self.why}; {kept}"
+
+    def overlaps(self, other: "Loss") -> bool:
+        is_same_wal = (self.node, self.timeline) == (other.node, other.timeline)
+        return is_same_wal and max(self.begin, other.begin) <= min(self.end or self.begin, other.end or other.begin)
+
+
+LOSSES_FOLDER = Entry(
+    "losses", about="The record of lost commits.", kind=Kind.FOLDER, deleted=Deleted.BY_USER, linked=True
+)
+OPEN_LOSSES = Record(
+    "losses/open.json",
+    list[Loss],
+    about="Lost commits, until `haop acknowledge`.",
+    deleted=Deleted.WITH_DATA,
+    repair="look for losses in haop events, then remove the file",
+    reserved=True,
 )
