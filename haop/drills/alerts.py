@@ -22,6 +22,7 @@ from haop.pooler.config import Pooler
 from haop.postgres.connection import Unanswered, connected, opened
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
+from haop.state.core.operations import ALERT_DRILL
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
@@ -306,7 +307,7 @@ def _fault_injected(cluster: Cluster, alert_drill: AlertDrill) -> Iterator[None]
             yield
         return
     primary, stopped = cluster.engine.observe().primary, None
-    intent.begin(cluster.project, f"{intent.ALERT} {alert_drill.name}", primary.name if primary else "")
+    intent.begin(cluster.project, f"{ALERT_DRILL} {alert_drill.name}", primary.name if primary else "")
     with alert_drill.fault(cluster):
         try:
             yield

@@ -31,6 +31,7 @@ from haop.model.hint import Hint
 from haop.operations import outage, status
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
+from haop.state.core.operations import Intent
 from haop.system.clock import SYSTEM_CLOCK, scaled
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
@@ -154,7 +155,7 @@ class DrillRun:
             self.stage.repair()
 
     @contextmanager
-    def intent_record(self) -> Iterator[intent.Intent]:
+    def intent_record(self) -> Iterator[Intent]:
         """Write the intent record before any change, and remove it once nothing needs cleaning up."""
         record = intent.begin(self.cluster.project, f"drill {self.drill.command}", self.ledger.old_primary)
         try:
@@ -246,7 +247,7 @@ class DrillRun:
             )
 
     @contextmanager
-    def fault_injected(self, record: intent.Intent) -> Iterator[None]:
+    def fault_injected(self, record: Intent) -> Iterator[None]:
         """Inject the fault, and undo its lasting effects when the context exits.
 
         The intent record stays until redundancy is restored: a killed node is still down when this context exits.

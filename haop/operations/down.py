@@ -10,7 +10,7 @@ from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
 from haop.operations import desired_configuration
-from haop.project import Project, guard_hold, intent, moved
+from haop.project import Project, guard_hold, moved
 from haop.project.audit import audited
 from haop.state import declarations
 from haop.state.core import pairing
@@ -106,7 +106,6 @@ def stop_order(cluster: Cluster, nodes: Sequence[str], orphans: Sequence[str] = 
 
 def _forget_data(cluster: Cluster) -> None:
     """Remove the records that the next cluster would take for its own. The audit trail and drill reports stay."""
-    intent.clear(cluster.project)
     declarations.delete(cluster.project, Deleted.WITH_DATA)
     if not cluster.project.spec.application.volumes:
         declarations.delete(cluster.project, Deleted.WITH_ALL_DATA)

@@ -16,6 +16,7 @@ from haop.model.service import State
 from haop.operations import status
 from haop.operations.up import up
 from haop.project import intent
+from haop.state.core.operations import Intent
 from haop.system.waiting import wait_until
 from tests import support
 from tests.failure_points import interrupt
@@ -131,7 +132,7 @@ def test_interrupted_drill_is_healed_first_and_only_after_confirmation(shop: Sho
     content, cluster = shop.order(), shop.cluster
     old = support.primary_of(cluster)
     root = ["-C", str(cluster.project.root)]
-    intent.write(cluster.project, intent.Intent(action="drill failover kill", fault="kill", node=old, at="noon"))
+    intent.write(cluster.project, Intent(action="drill failover kill", fault="kill", node=old, at="noon"))
     support.streaming(cluster).data.fence(old)  # as by a drill that was killed before the promotion
     for command in (["drill", "failover"], ["drill", "heal"]):
         refused = CliRunner().invoke(app, [*root, *command])

@@ -13,6 +13,7 @@ from haop.model.health import Health
 from haop.operations import failover, rejoin, render, restart, status
 from haop.operations.up import up
 from haop.project import certificates, intent, load
+from haop.state.core.operations import Intent
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require
@@ -210,7 +211,7 @@ def test_disabled_checksums_are_reported(shop: Cluster) -> None:
 
 def test_interrupted_drill_is_reported_until_up(shop: Cluster) -> None:
     standby = support.standby_of(shop)
-    intent.write(shop.project, intent.Intent(action="drill failover", fault="pause", node=standby, at="noon"))
+    intent.write(shop.project, Intent(action="drill failover", fault="pause", node=standby, at="noon"))
     shop.runtime.pause(standby)
     found = await_finding(shop, "interrupted", standby)
     assert found.message == f"interrupted: drill failover of {standby}, started at noon"

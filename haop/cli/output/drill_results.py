@@ -11,7 +11,7 @@ from haop.drills import measure
 from haop.drills.alerts import AlertResult, document
 from haop.drills.series import Suite
 from haop.model.text import seconds
-from haop.project.intent import Intent
+from haop.state.core.operations import Intent
 
 EXIT_CODES = {measure.Result.PASSED: 0, measure.Result.MISSED: 3, measure.Result.INCONCLUSIVE: 5}
 

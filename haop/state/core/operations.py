@@ -1,7 +1,9 @@
 """The records of commands: their lock, the audit trail, and the operation in progress."""
 
+from dataclasses import dataclass
 from typing import Any
 
+from haop.model.hint import Hint, only_up
 from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 TRENDS = Record(
@@ -33,3 +35,49 @@ EVENTS = Entry("events.jsonl", about="The audit trail; see `haop events`.", dele
 ROTATED_EVENTS = Entry("events.jsonl.1", about="The audit trail before its last rotation.")
 PERMANENT_EVENTS = Entry("events.jsonl.2", about="The older events that explain an incident.", deleted=Deleted.BY_USER)
 COMMAND_LOCK = Entry("lock", about="The command that changes the cluster holds it.", kind=Kind.LOCK)
+
+UNKNOWN = "unknown"
+ALERT_DRILL = "drill alert"  # the prefix of an alert drill's action
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Intent:
+    """An operation in progress."""
+
+    action: str  # "drill failover kill", "switchover"
+    node: str  # the affected primary
+    at: str  # ISO 8601, UTC
+    fault: str | None = None  # the fault that a drill injects; None before the injection
+    pid: int | None = None  # of the process that began it
+    process: str | None = None  # its `pids.identity`
+
+    @property
+    def summary(self) -> str:
+        """The operation, its node and its start time, for a message."""
+        if self.node == UNKNOWN:
+            return self.action
+        target = (
+            "" if self.action.startswith(ALERT_DRILL) else f" of {self.node}"
+        )  # an alert drill may affect another node
+        when = self.at.replace("T", " ").partition(".")[0]
+        return f"{self.action}{target}, started at {when}" + (" UTC" if when != self.at else "")
+
+    @property
+    def remedy(self) -> str:
+        """The command that completes or undoes the operation."""
+        return Hint("haop drill heal", "drill") if self.is_drill else only_up()
+
+    @property
+    def is_drill(self) -> bool:
+        return self.action.startswith("drill")
+
+
+INTENT = Record(
+    "open.json",
+    Intent,
+    about="The switchover, failover or drill that has begun, until redundancy is restored.",
+    deleted=Deleted.WITH_DATA,
+    repair=only_up("repair the cluster"),
+    reserved=True,
+    indented=True,
+)
