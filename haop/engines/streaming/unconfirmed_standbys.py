@@ -5,10 +5,8 @@ if the file is lost or unreadable. So an error makes the record too large, never
 the cluster's lock changes it.
 """
 
-import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from haop.errors import HaopError
 from haop.model.history import History
@@ -16,7 +14,7 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import Confirmations
 from haop.model.settings import ARCHIVE
 from haop.project import Project
-from haop.system import state_file
+from haop.state.core.failover import UNCONFIRMED_STANDBYS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 
@@ -162,11 +160,11 @@ def forget(project: Project) -> None:
     Raises:
         HaopError: it cannot be removed.
     """
-    path = _path(project)
+    path = UNCONFIRMED_STANDBYS.path(project)
     if not (path.exists() or project.is_home_lost):
         return
     try:
-        state_file.remove(path)
+        UNCONFIRMED_STANDBYS.remove(project)
     except OSError as error:
         raise HaopError(
             f"cannot remove {path}: {error.strerror}", hint="check the owner and mode of its folder"
@@ -179,7 +177,7 @@ def reserve(project: Project) -> None:
     Raises:
         OSError: there is no space.
     """
-    state_file.reserve(_path(project), mode=0o600)
+    UNCONFIRMED_STANDBYS.reserve(project)
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,17 +192,13 @@ def _nodes(project: Project, record: _Record) -> list[str]:
     return [*dict.fromkeys([*(node.name for node in project.spec.nodes), *recorded])]
 
 
-def _path(project: Project) -> Path:
-    return project.records / "guard" / "behind.json"
-
-
 def _now() -> str:
     return SYSTEM_CLOCK.now().isoformat(timespec="milliseconds")
 
 
 def _read(project: Project) -> _Record:
     try:
-        document = json.loads(_path(project).read_text(encoding="utf-8"))
+        document = UNCONFIRMED_STANDBYS.read(project) or {}
         return _Record(
             frozenset(map(str, document["confirmed"])),
             {str(name): _parse_entry(**each) for name, each in document["behind"].items()},
@@ -219,7 +213,7 @@ def _parse_entry(since: str | None, timeline: int | None, lsn: str | None) -> Un
 
 def _write(project: Project, record: _Record) -> None:
     """Write the file atomically, and sync it and its folder to the disk."""
-    path = _path(project)
+    path = UNCONFIRMED_STANDBYS.path(project)
     document = {
         "confirmed": sorted(record.confirmed),
         "behind": {
@@ -228,7 +222,7 @@ def _write(project: Project, record: _Record) -> None:
         },
     }
     try:
-        state_file.write(path, json.dumps(document, indent=2), mode=0o600)
+        UNCONFIRMED_STANDBYS.write(project, document)
         sync_folder(path.parent.parent)
     except OSError as error:
         raise HaopError(

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Any
 
 from haop.model.lsn import Lsn
 from haop.model.text import size
@@ -109,4 +110,13 @@ OPEN_LOSSES = Record(
     deleted=Deleted.WITH_DATA,
     repair="look for losses in haop events, then remove the file",
     reserved=True,
+)
+UNCONFIRMED_STANDBYS = Record(
+    "guard/behind.json",
+    dict[str, Any],
+    about="Which standbys have every acknowledged commit. Without the file, none counts as having them.",
+    deleted=Deleted.WITH_ALL_DATA,
+    secret=True,
+    reserved=True,
+    indented=True,
 )
