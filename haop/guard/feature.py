@@ -126,10 +126,6 @@ class GuardFeature(Feature):
             operations.forget()
             process.forget_status(cluster.project)
 
-    def after_deletion(self, cluster: Cluster) -> None:
-        if not cluster.project.spec.application.volumes:  # that volume stays
-            self.forget_timelines(cluster)
-
     def stop(self, cluster: Cluster) -> bool:
         return bool(process.stop(cluster.project))
 

@@ -11,10 +11,12 @@ from pathlib import Path
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.state.core.configuration import CLUSTER_NAME, PLACEMENT, Placement
+from haop.state.core.failover import GUARD_LOCK, LAST_PRIMARY
+from haop.state.core.passwords import SUPERUSER_PASSWORDS
 
 HOMES = Path("/var/lib/haop")
 _NOT_MOVED = "haop up has not yet moved the guard's records"
-_TRACES_OF_A_START = ("guard/lock", "guard/last", "secrets/superuser_password")
+_TRACES_OF_A_START = (GUARD_LOCK, LAST_PRIMARY, SUPERUSER_PASSWORDS)
 
 
 class NotPlaced(HaopError):
@@ -50,4 +52,4 @@ def read(folder: Path) -> Placement:
 
 def has_run(records: Path) -> bool:
     """Whether these records are of a cluster that was started once."""
-    return any(os.path.exists(records / name) for name in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises
+    return any(os.path.exists(entry.path(records)) for entry in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from haop.engines.base import EventCallback
 from haop.errors import HaopError
@@ -24,7 +24,8 @@ from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.project import Project
 from haop.runtimes.base import Data
-from haop.system import state_file
+from haop.state.core.failover import LAST_PRIMARY, LAST_PROMOTION
+from haop.state.record import Record
 
 _LOG = logging.getLogger(__name__)
 _WAL = PurePosixPath("pg_wal")
@@ -34,7 +35,7 @@ _PROBE_SECONDS = 0.01  # between two probes of a node that is being fenced
 
 
 @dataclass(frozen=True, slots=True)
-class _Record:
+class _Promotion:
     timeline: int = 0
     node: str | None = None  # the node to promote to it; None once that is done
     withdrawn: bool = False  # the promotion was abandoned: the former primary accepts writes again
@@ -59,14 +60,6 @@ class Promotions:
         self._data = data
         self._nodes = nodes
 
-    @property
-    def _path(self) -> Path:
-        return self._project.records / "guard" / "timeline"
-
-    @property
-    def _last(self) -> Path:
-        return self._project.records / "guard" / "last"
-
     def highest_timeline(self, status: ClusterStatus) -> int:
         """Return the highest timeline in the record, on the servers that answer, and on the disks that are readable."""
         highest = max([self.timeline, *(node.server.timeline for node in status.reachable)])
@@ -80,7 +73,7 @@ class Promotions:
 
     def begin(self, node: str, timeline: int) -> None:
         """Record, before a promotion, which node will be promoted to which timeline. Durable."""
-        self._write(self._path, str(_Record(timeline, node)))
+        self._write(LAST_PROMOTION, str(_Promotion(timeline, node)))
 
     def settle(self, primary: str) -> None:
         """Record that this node is primary: a pending promotion is complete, or withdrawn."""
@@ -88,9 +81,9 @@ class Promotions:
         if record.node and not record.withdrawn:
             withdrawn = record.node != primary
             node = record.node if withdrawn else None
-            self._write(self._path, str(_Record(record.timeline, node, withdrawn=withdrawn)))
+            self._write(LAST_PROMOTION, str(_Promotion(record.timeline, node, withdrawn=withdrawn)))
         if self._last_primary() != primary:
-            self._write(self._last, primary)
+            self._write(LAST_PRIMARY, primary)
 
     def reserve(self) -> None:
         """Reserve disk space for the records of timeline and last primary: the disk may be full at a promotion.
@@ -98,13 +91,13 @@ class Promotions:
         Raises:
             OSError: there is no space.
         """
-        state_file.reserve(self._path)
-        state_file.reserve(self._last)
+        LAST_PROMOTION.reserve(self._project)
+        LAST_PRIMARY.reserve(self._project)
 
     def forget(self) -> None:
         """Remove the records of the highest timeline and of the last primary."""
-        state_file.remove(self._path)
-        state_file.remove(self._last)
+        LAST_PROMOTION.remove(self._project)
+        LAST_PRIMARY.remove(self._project)
 
     @property
     def timeline(self) -> int:
@@ -131,23 +124,20 @@ class Promotions:
         return self._data.has_file(node, _WAL / f"{timeline:08X}.history")
 
     def _last_primary(self) -> str | None:
-        try:
-            return self._last.read_text(encoding="utf-8")
-        except (OSError, ValueError):
-            return None
+        return LAST_PRIMARY.read_if_intact(self._project)
 
-    def _read(self) -> _Record:
+    def _read(self) -> _Promotion:
         try:
-            number, *words = self._path.read_text(encoding="utf-8").split()
-            return _Record(int(number), words[0] if words else None, _WITHDRAWN in words[1:])
+            number, *words = (LAST_PROMOTION.read(self._project) or "").split()
+            return _Promotion(int(number), words[0] if words else None, _WITHDRAWN in words[1:])
         except (OSError, ValueError):
-            return _Record()
+            return _Promotion()
 
-    def _write(self, path: Path, content: str) -> None:
+    def _write(self, record: Record[str], content: str) -> None:
         try:
-            state_file.write(path, content)
+            record.write(self._project, content)
         except OSError as error:
-            _LOG.warning("cannot write %s: %s", path, error.strerror)
+            _LOG.warning("cannot write %s: %s", record.path(self._project), error.strerror)
 
 
 def await_fence(data: Data, name: str, fence: Future[None], note: EventCallback, *, dead: bool = False) -> None:

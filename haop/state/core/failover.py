@@ -120,3 +120,13 @@ UNCONFIRMED_STANDBYS = Record(
     reserved=True,
     indented=True,
 )
+LAST_PROMOTION = Record(
+    "guard/timeline",
+    str,
+    about="The highest timeline of all promotions, and the node whose promotion is not confirmed.",
+    deleted=Deleted.WITH_ALL_DATA,
+    reserved=True,
+)
+LAST_PRIMARY = Record(
+    "guard/last", str, about="The name of the last primary.", deleted=Deleted.WITH_ALL_DATA, reserved=True
+)
