@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from functools import cache
@@ -25,6 +26,7 @@ from haop.postgres.binaries import installation
 from haop.system import priority
 from haop.system.clock import TIME_SCALE
 from tests import support
+from tests.state import undeclared
 from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 
 # In the environment, so that parallel test workers have the same values.
@@ -67,6 +69,16 @@ def _normal_priority() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(priority, "raised", lambda: nullcontext((priority.Priority(), priority.SchedulingDelay())))
         yield
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    """After each test of CI on servers, while its cluster still runs, every file of stored state must be declared."""
+    yield
+    if item.get_closest_marker("core") or item.get_closest_marker("ci"):
+        patterns = (f"haop-test-{os.getpid()}-*/{'*/' * depth}.haop" for depth in range(3))
+        roots = {found.parent for pattern in patterns for found in Path(tempfile.gettempdir()).glob(pattern)}
+        assert [path for root in roots for path in undeclared.in_project(root)] == [], "see haop/state/record.py"
 
 
 def pytest_collection_finish() -> None:

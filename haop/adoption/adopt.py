@@ -30,11 +30,12 @@ from haop.model.service import State
 from haop.operations import placement, status, up
 from haop.operations.apply import apply
 from haop.operations.init import write_project
-from haop.project import CONFIG, ENV, STACK, STATE, guard_hold, identity, load, locks, migration
+from haop.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
 from haop.project.audit import audited
 from haop.project.placement import NotPlaced
 from haop.runtimes.compose.preflight import PullFailed, check_settings
 from haop.state.core import replacement
+from haop.state.record import DOT_HAOP
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
@@ -280,7 +281,7 @@ def _abandon(cluster: Cluster, state: AdoptionRecord) -> None:
             docker.remove_volume(placeholder_volume.name(state.override))
         if state.dump:
             docker.remove_volume(cluster.project.spec.application.volumes["db1"])
-    for name in (STACK, STATE):
+    for name in (STACK, DOT_HAOP):
         shutil.rmtree(folder / name, ignore_errors=True)
     for name in (CONFIG, ENV, f"{ENV}.example"):
         (folder / name).unlink(missing_ok=True)

@@ -17,7 +17,7 @@ from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.model.config.spec import ClusterSpec
 from haop.project.location import adopted_projects
-from haop.project.placement import HOMES
+from haop.state import directory
 
 _SYSTEM_TREES = (
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/proc", "/run", "/sbin", "/snap", "/sys", "/usr",
@@ -99,7 +99,7 @@ def examine(
     data = [each for each in (data_volume, *spec.application.volumes.values()) if each]
     data += [bound[each] for each in data if each in bound]
     closed |= dict.fromkeys(_forms(data), Omission.DATABASE_DATA)
-    closed |= dict.fromkeys(_forms([root, HOMES, *adopted_projects(Path(folder))]), Omission.HAOP_FILES)
+    closed |= dict.fromkeys(_forms([root, directory.ROOT, *adopted_projects(Path(folder))]), Omission.HAOP_FILES)
     closed |= dict.fromkeys(_forms(repositories), Omission.BACKUPS)
     homes = _forms([Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)])
     of_homes = (Path(home, name) for home in homes for name in _OF_A_HOME)

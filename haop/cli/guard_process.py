@@ -20,7 +20,8 @@ from haop.guard import own_container, process
 from haop.guard.loop import Guard
 from haop.model.config import limits
 from haop.operations import lost_state_directory
-from haop.project import applied, guard_exit, placement
+from haop.project import applied, guard_exit
+from haop.state import directory
 from haop.system import priority, privileges
 
 _LOG = logging.getLogger("haop.guard")
@@ -77,7 +78,7 @@ def _await_turn(found: project.Project, stop: threading.Event) -> bool:
 def main(folder: Path) -> None:
     terminal.clear_libpq_environment()
     try:
-        if folder.parent != placement.HOMES:
+        if folder.parent != directory.ROOT:
             privileges.become_owner(folder, (folder / project.CONFIG).resolve())
             lost_state_directory.refill(folder)
         found = project.load_for_guard(folder)

@@ -15,10 +15,11 @@ from haop.model.finding import Gap
 from haop.operations import render
 from haop.postgres import replication
 from haop.postgres.connection import connected
-from haop.project import ENV, STATE, Project
+from haop.project import ENV, Project
 from haop.project.audit import audited
 from haop.runtimes.local import preflight
 from haop.state.core.runtimes import NODE_FOLDERS
+from haop.state.record import DOT_HAOP
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +80,9 @@ def _gitignore(project: Project, facts: Facts) -> Iterator[Fix]:
     if isinstance(git, Gap) or not git.unignored:
         return
     lines = [
-        line for line, path in ((ENV, ENV), (STATE, f"{STATE}/")) if any(u.startswith(path) for u in git.unignored)
+        line
+        for line, path in ((ENV, ENV), (DOT_HAOP, f"{DOT_HAOP}/"))
+        if any(u.startswith(path) for u in git.unignored)
     ]
 
     def add() -> None:

@@ -14,20 +14,31 @@ from haop.errors import HaopError
 from haop.features import sidecar_kinds
 from haop.model.finding import Gap
 from haop.operations import render, salvage
-from haop.project import CONFIG, ENV, STATE, Project, Secrets
+from haop.project import CONFIG, ENV, Project, Secrets
 from haop.runtimes.compose import bundle
 from haop.runtimes.local import preflight
-from haop.state.core.operations import EVENTS
-from haop.state.core.runtimes import NODE_FOLDERS
+from haop.state.core.configuration import PRIVATE_KEY
+from haop.state.core.operations import EVENTS, SALVAGE
+from haop.state.core.passwords import SECRETS_FOLDER, SUPERUSER_PASSWORDS
+from haop.state.core.runtimes import NODE_FOLDERS, SERVICE_SECRETS
+from haop.state.record import DOT_HAOP
 from haop.system import privileges
 from haop.system.programs import run
 
 T = TypeVar("T")
 
 # In `.haop`: folders, keys and passwords that only their owner may read.
-_PRIVATE = ("secrets", "secrets/*/", "local", "tls/*.key", "secrets/superuser_password*", "salvage", "salvage/*/")
+_PRIVATE = (
+    SECRETS_FOLDER.name,
+    f"{SERVICE_SECRETS.name}/",
+    NODE_FOLDERS.name,
+    PRIVATE_KEY.name,
+    f"{SUPERUSER_PASSWORDS.name}*",
+    SALVAGE.name,
+    f"{SALVAGE.name}/*/",
+)
 # The same for files of the servers' user, who may have replaced them by links.
-_SERVER_FILES = ("local/*/", "local/*/secrets", "local/*/secrets/*")
+_SERVER_FILES = tuple(f"{NODE_FOLDERS.name}/*/{name}" for name in ("", "secrets", "secrets/*"))
 
 
 def examine(
@@ -83,7 +94,7 @@ def _inside(project: Project) -> Iterator[str]:
     if not spec.deployment.in_containers:
         yield f"the data of all nodes ({NODE_FOLDERS.in_project})"
     elif project.placement.no_home and spec.guard.enabled:
-        yield f"the guard's records and configuration ({STATE}), because {project.placement.no_home}"
+        yield f"the guard's records and configuration ({DOT_HAOP}), because {project.placement.no_home}"
     elif spec.guard.enabled and spec.deployment.has_guard and not spec.guard_is_service:
         yield f"what the guard needs to start again, as at boot, because it is no service ({CONFIG})"
     places = [(f"the data of {name}", volume) for name, volume in spec.application.volumes.items()]
@@ -177,7 +188,7 @@ def _git(project: Project) -> GitFacts | Gap:
         if not project.repository:
             return GitFacts()
         state = next((p.name for p in sorted(project.state.glob("*")) if p.is_file()), EVENTS.name)
-        files = ("--", ENV, f"{STATE}/{state}")
+        files = ("--", ENV, f"{DOT_HAOP}/{state}")
         tracked = _files(project.root, "--cached", *files)
         return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))
     except (HaopError, OSError) as problem:

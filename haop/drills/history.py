@@ -15,7 +15,7 @@ from haop.model.config.table import nearest
 from haop.model.hint import Hint
 from haop.model.text import seconds
 from haop.project import CONFIG, Project
-from haop.project.intent import ALERT
+from haop.state.core.operations import ALERT_DRILL
 
 LAST = "last"
 
@@ -57,8 +57,10 @@ def alert_runs(project: Project) -> tuple[AlertRun, ...]:
     runs = []
     for event in project.newest_events():
         verdict, _, reason = (event.detail or "").partition(": ")
-        if event.action.startswith(f"{ALERT} ") and event.outcome == "done" and verdict in tuple(Result):
-            runs.append(AlertRun(event.at, event.action.removeprefix(f"{ALERT} "), Result(verdict), reason or None))
+        if event.action.startswith(f"{ALERT_DRILL} ") and event.outcome == "done" and verdict in tuple(Result):
+            runs.append(
+                AlertRun(event.at, event.action.removeprefix(f"{ALERT_DRILL} "), Result(verdict), reason or None)
+            )
     return tuple(runs)
 
 

@@ -12,9 +12,10 @@ from typing import Protocol
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.project import Project, locks, losses
+from haop.state import mirror
 from haop.state.core.failover import Loss
 from haop.state.core.operations import SALVAGE, SALVAGE_LOCK
-from haop.system import mirror, state_file
+from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 from haop.system.progress import Progress

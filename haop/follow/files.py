@@ -19,9 +19,10 @@ from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
 from haop.peer.settings import TABLE
-from haop.project import CONFIG, ENV, STACK, STATE, applied, env_file, identity, toml_text
+from haop.project import CONFIG, ENV, STACK, applied, env_file, identity, toml_text
 from haop.state.core import pairing
 from haop.state.core.pairing import Pairing
+from haop.state.record import DOT_HAOP
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,16 +75,16 @@ def write(offer: Offer, place: FollowerSite, text: str, own: Pairing) -> None:
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
     for name in (CONFIG, ENV):
         (root / name).unlink(missing_ok=True)
-    for name in (STACK, STATE):  # copies of what haop has generated on the other machine
+    for name in (STACK, DOT_HAOP):  # copies of what haop has generated on the other machine
         shutil.rmtree(root / name, ignore_errors=True)
     files = {name: text.encode(errors="surrogateescape") for name, text in offer.files.items()}
     for name, content in originals.items():
         if content != files[name]:
-            REPLACED_FILE.named(name.lstrip(".")).write(root / STATE, content)
+            REPLACED_FILE.named(name.lstrip(".")).write(root / DOT_HAOP, content)
     files[ENV] = env_file.with_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
     del files[CONFIG]
     applied.restore(root, files)
-    pairing.write(root / STATE, own)
+    pairing.write(root / DOT_HAOP, own)
     if place.copy:
         place.copy.write(root, specification(text))
     applied.restore(root, {CONFIG: text.encode()})

@@ -37,15 +37,15 @@ from haop.operations import desired_configuration, placement, status
 from haop.operations.apply import apply
 from haop.peer import channel
 from haop.peer.settings import PORT, TABLE, link_of
-from haop.project import CONFIG, ENV, STATE, Edit, identity, load, location, records_of, toml_text
+from haop.project import CONFIG, ENV, Edit, identity, load, location, records_of, toml_text
 from haop.project.audit import audited
-from haop.project.records import is_new_home
 from haop.runtimes.compose import applied_volume, bundle, preflight
+from haop.state import directory
 from haop.state.core import pairing
 from haop.state.core.configuration import ADOPTION
 from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.state.core.runtimes import NODE_FOLDERS
-from haop.state.record import converted
+from haop.state.record import DOT_HAOP, converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -121,7 +121,7 @@ def write_project(chosen: Plan, progress: Progress) -> None:
         image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
         files.write(chosen.offer, chosen.place, files.with_image(chosen.text, image), own)
         base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
-        stored.write(chosen.place.root / STATE, BASE_FILES, base)
+        stored.write(chosen.place.root / DOT_HAOP, BASE_FILES, base)
     elif not pairing.read(records := records_of(chosen.place.root)):
         pairing.write(records, own)
 
@@ -218,7 +218,7 @@ def _folder(start: Path, spec: ClusterSpec, original: AdoptionRecord | None) -> 
         return start
     if original and original.override and (named := named_folder.folder_in(original.override.text)):
         return start / PurePosixPath(named).name
-    return start / spec.name if start.is_dir() and any(start.iterdir()) and not (start / STATE).is_dir() else start
+    return start / spec.name if start.is_dir() and any(start.iterdir()) and not (start / DOT_HAOP).is_dir() else start
 
 
 def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
@@ -230,13 +230,13 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
     if stamp(root) == offer.stamp:
         raise Refused(f"{root} is the source's own folder", hint="run haop follow on the second machine, in a copy")
     if not (root / CONFIG).exists() and identity.folder_of(records_of(root)) != root:
-        if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / STATE).is_dir()]:
+        if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / DOT_HAOP).is_dir()]:
             raise Refused(f"{root} already has a {taken[0]}", hint="name another folder; haop does not overwrite it")
         return True
     # A command that was killed may not have moved the record to the new home.
     own = pairing.read(records_of(root))
-    if not own and is_new_home(records_of(root)):
-        own = pairing.read(root / STATE)
+    if not own and directory.is_new(records_of(root)):
+        own = pairing.read(root / DOT_HAOP)
     if own and own.stage is not Stage.SOURCE:
         if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")

@@ -9,7 +9,7 @@ from haop.model.config.sections import GuardSpec
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import Table
 from haop.model.service import Service
-from haop.project.placement import HOMES
+from haop.state import directory
 from haop.system.clock import TIME_SCALE
 from haop.system.files import built, shipped
 
@@ -67,7 +67,7 @@ class GuardService(Sidecar):
             port=self.port,
             listens_on=0,
             user="0",
-            environment={"HAOP_HOME": f"{HOMES}/${{CLUSTER_ID}}", "HAOP_VOLUMES": "/volumes", **time_scale()},
+            environment={"HAOP_HOME": f"{directory.ROOT}/${{CLUSTER_ID}}", "HAOP_VOLUMES": "/volumes", **time_scale()},
             on_host_network=True,
             supervises=True,
             is_internal=True,

@@ -14,7 +14,8 @@ from haop.errors import CommandFailed, Refused
 from haop.guard import private_file, process
 from haop.guard.records import BOOT_SCRIPT, CRON_FOLDER
 from haop.project import Project
-from haop.system import mirror, pids
+from haop.state import mirror
+from haop.system import pids
 from haop.system.programs import run
 
 _MOUNT_SECONDS = 600

@@ -44,7 +44,8 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
 from haop.project import CONFIG, applied, claims, guard_exit, guard_hold, intent, locks, records_of
-from haop.system import mirror, programs
+from haop.state import mirror
+from haop.system import programs
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 from haop.unreplicated import statistics

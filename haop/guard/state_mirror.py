@@ -4,7 +4,7 @@ import threading
 
 from haop.project import Project
 from haop.runtimes.compose import state_volume
-from haop.system import mirror
+from haop.state import mirror
 
 _CHECK_SECONDS, _CHECKS_FOR_A_COPY = 1.0, 5
 

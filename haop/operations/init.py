@@ -23,22 +23,11 @@ from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.operations import render, sizing
 from haop.postgres.binaries import INSTALL_WHEEL, installations
-from haop.project import (
-    CONFIG,
-    ENV,
-    STACK,
-    STATE,
-    Project,
-    env_file,
-    identity,
-    load_folder,
-    location,
-    rendering,
-    toml_text,
-)
+from haop.project import CONFIG, ENV, STACK, Project, env_file, identity, load_folder, location, rendering, toml_text
 from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
 from haop.runtimes.local.processes import port_holder
+from haop.state.record import DOT_HAOP
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
@@ -151,7 +140,7 @@ def write_project(folder: Path, files: dict[str, str], protection: Protection | 
 def require_room(folder: Path, files: Mapping[str, str]) -> None:
     """Refuse a new project whose `haop.toml` is invalid, or whose folder is unsafe or taken. Changes nothing."""
     check_config(files[CONFIG])
-    check_length(folder / STATE)
+    check_length(folder / DOT_HAOP)
     if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
         hint = "move it away, or choose another folder; haop does not overwrite it"
         raise Refused(f"{folder} already has a {taken[0]}, but no {CONFIG}", hint=hint)
@@ -164,7 +153,7 @@ def _new_project(folder: Path, files: dict[str, str], protection: Protection) ->
     require_room(folder, files)
     wanted = [folder, Path(protection.backup)] if protection.backup else [folder]
     new_folders = {path for each in wanted for path in (each, *each.parents) if not os.path.lexists(path)}
-    new_files = [folder / name for name in (*files, STACK, STATE) if not os.path.lexists(folder / name)]
+    new_files = [folder / name for name in (*files, STACK, DOT_HAOP) if not os.path.lexists(folder / name)]
     written: list[Path] = []
     try:
         _create_backup_folder(protection)

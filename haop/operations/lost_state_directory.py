@@ -7,7 +7,9 @@ from pathlib import Path
 from haop.errors import BadConfiguration
 from haop.model.finding import Finding, Severity
 from haop.model.hint import only_up
-from haop.project import STATE, Project, identity, loading, records
+from haop.project import Project, identity, loading
+from haop.state import directory
+from haop.state.record import DOT_HAOP
 
 
 def refill(root: Path) -> None:
@@ -15,7 +17,7 @@ def refill(root: Path) -> None:
 
     Call it before a command reads the records. Docker is asked only if the project folder's links lead nowhere.
     """
-    if records.linked_home(root / STATE) and identity.records_of(root) == root / STATE:
+    if directory.linked_from(root / DOT_HAOP) and identity.records_of(root) == root / DOT_HAOP:
         with suppress(BadConfiguration):  # the command reports it
             if (project := loading.load(root)).is_home_lost:
                 from haop.runtimes.compose import state_volume  # noqa: PLC0415 - imports Docker's library, which is slow

@@ -10,9 +10,10 @@ from typing import Any
 
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.service import Endpoint
+from haop.state import mirror
 from haop.state.core import pairing
 from haop.state.core.pairing import LINK_CERTIFICATE, LINK_FOLDER, LINK_KEY
-from haop.system import mirror, state_file
+from haop.system import state_file
 
 CONNECT_SECONDS = 5.0
 LONGEST_LINE = 2**24

@@ -8,10 +8,10 @@ from haop.project.credentials import Secrets, require_usable
 from haop.project.identity import cluster_id, records_of
 from haop.project.loading import former_name, load, load_folder, load_for_guard, peek
 from haop.project.location import adopted_projects, find, require_own_files
-from haop.project.names import CONFIG, CURRENT, ENV, NEXT, STACK, STATE
+from haop.project.names import CONFIG, ENV, STACK
 
 __all__ = [
-    "CONFIG", "CURRENT", "ENV", "NEXT", "STACK", "STATE", "Edit", "Event", "Project",
+    "CONFIG", "ENV", "STACK", "Edit", "Event", "Project",
     "Secrets", "actor", "adopted_projects", "cluster_id", "find", "former_name", "load", "load_folder",
     "load_for_guard", "newest_events", "peek", "records_of", "require_own_files", "require_usable",
 ]  # fmt: skip

@@ -13,10 +13,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TypeAlias
 
-from haop.project import CONFIG, CURRENT, ENV, NEXT, STATE, Project, project_folder, records
-from haop.state import declarations
+from haop.project import CONFIG, ENV, Project, project_folder
+from haop.state import declarations, directory
 from haop.state.core.configuration import (
     ADOPTION,
+    CURRENT,
+    NEXT,
     ORIGINAL_COMPOSE_FILE,
     PLACEMENT,
     PRIVATE_KEY,
@@ -24,7 +26,7 @@ from haop.state.core.configuration import (
     STAGED_ENV,
     TLS_FOLDER,
 )
-from haop.state.record import Deleted
+from haop.state.record import DOT_HAOP, Deleted
 from haop.system import package, state_file
 from haop.system.files import sync_folder
 
@@ -108,7 +110,7 @@ def restore(root: Path, files: Files, *, only: str = "") -> list[str]:
     names = [name for name in files if name.startswith(only) and name not in {PLACEMENT.name, PACKAGE}]
     missing = sorted((name for name in names if not (root / name).exists()), key=lambda n: (n == CONFIG, "ca.crt" in n))
     for name in missing:
-        is_secret = name == ENV or (name.startswith(STATE) and not name.endswith(".crt"))
+        is_secret = name == ENV or (name.startswith(DOT_HAOP) and not name.endswith(".crt"))
         state_file.replace(root / name, files[name], mode=0o600 if is_secret else 0o644)
     return missing
 
@@ -185,5 +187,5 @@ def delete(project: Project) -> None:
     """Delete the applied copy of a cluster whose data are deleted. Its records go back into `.haop`."""
     project_folder.remember(project, None)
     if project.records != project.state:
-        records.dissolve(project.records, project.state)
+        directory.delete(project.records, project.state)
     declarations.delete(project.state, Deleted.WITH_CONFIGURATION)

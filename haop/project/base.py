@@ -17,13 +17,13 @@ from haop.model.config import reading
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
-from haop.project import identity, records
-from haop.project import placement as placements
+from haop.project import identity
 from haop.project.credentials import Secrets
-from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV, STACK, STATE
-from haop.state import event_log
-from haop.state.core.configuration import APPLIED, TLS_FOLDER, Placement
+from haop.project.names import CONFIG, ENV, STACK
+from haop.state import directory, event_log
+from haop.state.core.configuration import APPLIED, APPLIED_CONFIGURATION, TLS_FOLDER, Placement
 from haop.state.core.operations import DRILLS
+from haop.state.record import DOT_HAOP
 
 _DEFAULT_PLACEMENT = Placement()
 _VARIABLE = re.compile(r"\$\{\w+[^}]*\}|^\$[A-Z_][A-Z0-9_]*$")
@@ -95,7 +95,7 @@ class Project:
     @property
     def state(self) -> Path:
         """The folder of haop's own files in the project: secrets, certificates, local data."""
-        return self.root / STATE
+        return self.root / DOT_HAOP
 
     @property
     def records(self) -> Path:
@@ -105,7 +105,7 @@ class Project:
     @property
     def is_home_closed(self) -> bool:
         """Whether this user may not look for the home, and so would neither see the guard's records nor change them."""
-        homes = placements.HOMES
+        homes = directory.ROOT
         is_needed = self.home is not None and not self.placement.no_home
         return is_needed and homes.is_dir() and not os.access(homes, os.X_OK, effective_ids=True)
 
@@ -125,12 +125,12 @@ class Project:
             return False
         if self.root == self.home:
             return True
-        return records.linked_home(self.state) == self.home and not (self.is_home_closed or self.is_home_foreign)
+        return directory.linked_from(self.state) == self.home and not (self.is_home_closed or self.is_home_foreign)
 
     @property
     def applied(self) -> Path:
         """The applied copy of `haop.toml`, `.env` and the certificates."""
-        return self.records / APPLIED_CONFIGURATION
+        return APPLIED_CONFIGURATION.path(self.records)
 
     @property
     def source(self) -> Path:

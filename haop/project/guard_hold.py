@@ -14,9 +14,10 @@ from typing import Any
 
 from haop.errors import DeadlineExceeded
 from haop.project import Project, actor, locks
+from haop.state import mirror
 from haop.state.core.failover import ACTING_LOCK, GUARD_LOCK, KEPT_PAUSE, PAUSE, PROMOTION_LOCK, QUEUE_LOCK, Pause
 from haop.state.record import Damaged
-from haop.system import mirror, pids, state_file
+from haop.system import pids, state_file
 from haop.system.clock import SYSTEM_CLOCK, Moment, moment
 from haop.system.files import sync_folder
 from haop.system.waiting import wait_until

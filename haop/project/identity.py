@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.model.config import reading
-from haop.project import placement, records
-from haop.project.names import CONFIG, ENV, ID_KEY, STATE
+from haop.project.names import CONFIG, ENV, ID_KEY
+from haop.state import directory
 from haop.state.core.configuration import APPLIED, PROJECT_FOLDER
 from haop.state.core.pairing import BASE_FILES, PEER_FILES
-from haop.state.record import Folders
+from haop.state.record import DOT_HAOP, Folders
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,15 +24,15 @@ class _Folders:
 
 def folders_of(root: Path) -> Folders:
     """Return the folders with the state of a project folder's cluster, without reading its `haop.toml`."""
-    return _Folders(root / STATE, records_of(root))
+    return _Folders(root / DOT_HAOP, records_of(root))
 
 
 def home_of(root: Path) -> Path | None:
     """The home of the folder's cluster. It does not exist before the first start, nor for every kind of cluster."""
-    if root.parent == placement.HOMES:
+    if root.parent == directory.ROOT:
         return root
     written = id_in(root)
-    named = placement.home_of(written) if written else records.linked_home(root / STATE)
+    named = directory.for_cluster(written) if written else directory.linked_from(root / DOT_HAOP)
     if named and folder_of(named) == root:
         return named
     for home in _homes():
@@ -55,7 +55,7 @@ def records_of(root: Path) -> Path:
 def records_in(root: Path, home: Path | None) -> Path:
     if root == home:  # also while it is lost: what the guard still writes must reach the mirror
         return root
-    return home if home and _is_in_use(home) else root / STATE
+    return home if home and _is_in_use(home) else root / DOT_HAOP
 
 
 def cluster_id(env: bytes) -> str | None:
@@ -112,7 +112,7 @@ def release(root: Path) -> None:
 def _may_describe(root: Path, home: Path) -> bool:
     """One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder."""
     if name := name_in(root):
-        return name == placement.name_of(home)
+        return name == directory.cluster_name(home)
     has_files = (root / CONFIG).exists() or os.path.lexists(root / APPLIED.in_project)
     return has_files and not id_in(root)
 
@@ -124,7 +124,7 @@ def _recorded_stamp(home: Path) -> str | None:
 
 def _homes() -> list[Path]:
     try:
-        return sorted(filter(_is_in_use, placement.HOMES.iterdir()))
+        return sorted(filter(_is_in_use, directory.ROOT.iterdir()))
     except OSError:  # there is none, or this user may not use Docker
         return []
 

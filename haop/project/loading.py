@@ -16,10 +16,10 @@ from haop.model.config.table import SpecError
 from haop.project import command_only_keys, identity, location
 from haop.project import placement as placements
 from haop.project.base import Edit, Project
-from haop.project.names import APPLIED_CONFIGURATION, CONFIG, ENV
-from haop.state import legacy
+from haop.project.names import CONFIG, ENV
+from haop.state import directory, legacy
 from haop.state.core import pairing
-from haop.state.core.configuration import PLACEMENT, Placement
+from haop.state.core.configuration import APPLIED_CONFIGURATION, PLACEMENT, Placement
 
 
 def load(start: Path) -> Project:
@@ -45,14 +45,14 @@ def load_folder(start: Path, *edits: Edit) -> Project:
     try:
         return _of_folder(root, *edits)
     except BadConfiguration as error:
-        if not error.hint and (identity.records_of(root) / APPLIED_CONFIGURATION).is_dir():
+        if not error.hint and APPLIED_CONFIGURATION.path(identity.records_of(root)).is_dir():
             error.hint = "correct the file; or move it away, and get the applied one: haop join"
         raise
 
 
 def load_for_guard(start: Path) -> Project:
     """As `load`, for a process that goes on without the folder. `start` may be a cluster's home."""
-    root = start if start.parent == placements.HOMES else location.trusted(location.find(start))
+    root = start if start.parent == directory.ROOT else location.trusted(location.find(start))
     return _applied(root, uses_folder=False) or _of_folder(root)
 
 
@@ -122,7 +122,7 @@ def _running(root: Path) -> Project | None:
 
 def _applied(root: Path, *, uses_folder: bool) -> Project | None:
     home = identity.home_of(root)
-    current = identity.records_in(root, home) / APPLIED_CONFIGURATION
+    current = APPLIED_CONFIGURATION.path(identity.records_in(root, home))
     while True:
         version = current.resolve()
         try:
@@ -159,7 +159,7 @@ def _as_hosts_have_it(project: Project) -> Project:
 
 def _of_folder(root: Path, *edits: Edit) -> Project:
     project = _parsed(root, identity.home_of(root), root, *edits)
-    if project.home and (former := placements.name_of(project.home)) not in {None, project.spec.name}:
+    if project.home and (former := directory.cluster_name(project.home)) not in {None, project.spec.name}:
         raise former_name(str(former), project.spec.name)  # in a copied folder, too: it must not share the home
     if project.spec.hosts and placements.has_run(project.records):
         former = identity.name_in(project.applied)

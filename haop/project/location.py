@@ -11,10 +11,12 @@ from pathlib import Path
 from haop.errors import Refused
 from haop.model import named_folder
 from haop.model.hint import Hint
-from haop.project import identity, records
-from haop.project.names import APPLIED_CONFIGURATION, CONFIG, CURRENT, ENV, GUEST_CLIENT, NEXT, STACK, STATE
-from haop.state.core.configuration import APPLIED
+from haop.project import identity
+from haop.project.names import CONFIG, ENV, GUEST_CLIENT, STACK
+from haop.state import directory
+from haop.state.core.configuration import APPLIED, APPLIED_CONFIGURATION, CURRENT, NEXT
 from haop.state.core.runtimes import METRICS_FOLDER, NODE_FOLDERS, SERVICE_SECRETS
+from haop.state.record import DOT_HAOP
 from haop.system import privileges
 
 
@@ -84,7 +86,7 @@ def is_project(folder: Path) -> bool:
     if (folder / CONFIG).is_file():
         return True
     has_state = os.path.lexists(folder / APPLIED.in_project)
-    return has_state and os.path.isdir(identity.records_of(folder) / APPLIED_CONFIGURATION)  # noqa: PTH112 - it never raises
+    return has_state and os.path.isdir(APPLIED_CONFIGURATION.path(identity.records_of(folder)))  # noqa: PTH112 - it never raises
 
 
 def require_own_files(root: Path) -> None:
@@ -99,7 +101,7 @@ def require_own_files(root: Path) -> None:
     for path in _written_paths(root):
         with suppress(FileNotFoundError, PermissionError):
             mode = path.lstat().st_mode
-            is_own_link = path.parent == root / STATE and records.is_link_to_home(path)
+            is_own_link = path.parent == root / DOT_HAOP and directory.is_record_link(path)
             if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode) or is_own_link):
                 raise Refused(
                     f"{path} is a symbolic link or a special file; haop does not write to it",
@@ -109,8 +111,8 @@ def require_own_files(root: Path) -> None:
 
 def _written_paths(root: Path) -> Iterator[Path]:
     """The existing files and folders that haop itself writes."""
-    yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, STATE))
-    for top, folders, files in chain(os.walk(root / STACK), os.walk(root / STATE)):
+    yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, DOT_HAOP))
+    for top, folders, files in chain(os.walk(root / STACK), os.walk(root / DOT_HAOP)):
         if Path(top) in {
             root / NODE_FOLDERS.in_project,
             root / METRICS_FOLDER.in_project,
@@ -132,6 +134,6 @@ def require_trusted_place(root: Path) -> None:
 def trusted(root: Path) -> Path:
     """Returns `root`; raises `Refused` if other users can change its files."""
     rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))
-    privileges.require_trusted(root, CONFIG, ENV, STATE, STACK, *rendered)
+    privileges.require_trusted(root, CONFIG, ENV, DOT_HAOP, STACK, *rendered)
     require_own_files(root)
     return root

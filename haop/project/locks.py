@@ -21,9 +21,10 @@ from typing import Any, Self
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.project import Project, actor
+from haop.state import mirror
 from haop.state.core.operations import COMMAND_LOCK
 from haop.state.record import Entry
-from haop.system import mirror, pids
+from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 

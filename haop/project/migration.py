@@ -5,7 +5,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.project import Project, identity, locks, project_folder, records
+from haop.project import Project, identity, locks, project_folder
+from haop.state import directory
 from haop.state.record import Damaged
 
 
@@ -14,7 +15,7 @@ def run(project: Project, own: Path | None = None) -> None:
     if own:
         with suppress(OSError, Damaged):  # the command may be about to free a full disk
             project_folder.remember(project, own)
-    if records.are_gathered(project.state, project.records, is_own_folder=_is_own_folder(project)):
+    if directory.are_gathered(project.state, project.records, is_project_folder=_is_project_folder(project)):
         return
     # The disk may be full, or another command may be running: the records can be read, and the next command does it.
     with suppress(OSError, Refused), locks.held(project, "migration"):
@@ -23,10 +24,10 @@ def run(project: Project, own: Path | None = None) -> None:
 
 def gather(project: Project) -> None:
     """For a caller that holds the lock."""
-    records.gather(project.state, project.records, is_own_folder=_is_own_folder(project))
+    directory.gather(project.state, project.records, is_project_folder=_is_project_folder(project))
 
 
-def _is_own_folder(project: Project) -> bool:
+def _is_project_folder(project: Project) -> bool:
     """Only that has the present records of an earlier release. `haop up` finds out which folder it is."""
     if identity.is_peer(project.records, identity.id_in(project.root)):
         return False

@@ -5,16 +5,15 @@ reasons say why not.
 """
 
 import os
-import re
 from pathlib import Path
 
 from haop.errors import HaopError
 from haop.model.hint import Hint
-from haop.state.core.configuration import CLUSTER_NAME, PLACEMENT, Placement
+from haop.state import directory
+from haop.state.core.configuration import PLACEMENT, Placement
 from haop.state.core.failover import GUARD_LOCK, LAST_PRIMARY
 from haop.state.core.passwords import SUPERUSER_PASSWORDS
 
-HOMES = Path("/var/lib/haop")
 _NOT_MOVED = "haop up has not yet moved the guard's records"
 _TRACES_OF_A_START = (GUARD_LOCK, LAST_PRIMARY, SUPERUSER_PASSWORDS)
 
@@ -27,25 +26,11 @@ class NotPlaced(HaopError):
         self.instead = instead
 
 
-def home_of(cluster_id: str) -> Path | None:
-    """The home of a cluster; None if its ID cannot be the name of a folder.
-
-    >>> str(home_of("0123abcd")), home_of("../etc")
-    ('/var/lib/haop/0123abcd', None)
-    """
-    return HOMES / cluster_id if re.fullmatch(r"[A-Za-z0-9_-]{1,64}", cluster_id) else None
-
-
-def name_of(home: Path) -> str | None:
-    """The name of the cluster that has this home; None if there is none."""
-    return (CLUSTER_NAME.read_if_intact(home) or "").strip() or None
-
-
 def read(folder: Path) -> Placement:
     """The placement that is stored in a folder. A cluster that an earlier release has started has none, and no home."""
     if stored := PLACEMENT.read_if_intact(folder):
         return stored
-    if folder.parent != HOMES and has_run(folder):
+    if folder.parent != directory.ROOT and has_run(folder):
         return Placement(no_home=_NOT_MOVED, no_service=_NOT_MOVED)
     return Placement()
 

@@ -24,7 +24,7 @@ from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
 from haop.project import Project, template_values
 from haop.project.names import GUEST_CLIENT
-from haop.project.placement import HOMES
+from haop.state import directory
 from haop.system.files import shipped
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def compose(
         compose=spec.compose,
         shared_environment={name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
         node=nodes[0],
-        homes=HOMES,
+        homes=directory.ROOT,
         home=None if project.placement.no_home else project.home,
         socket=project.placement.socket,
         own_cgroup=project.placement.is_cgroupfs,

@@ -10,9 +10,6 @@ from haop import features
 from haop.state import core
 from haop.state.record import Deleted, Entry, Kind, Where
 
-# What atomic writes put beside a file: a spare, or a temporary file.
-_TEMPORARY = re.compile(r"(.*/)?[^/]+\.new")
-
 
 @cache
 def entries() -> tuple[Entry, ...]:
@@ -32,11 +29,6 @@ def matcher(chosen: Iterable[Entry]) -> Callable[[str], bool]:
     patterns = (re.escape(each.name).replace(r"\*", "[^/]+") + "(/.*)?" * (each.kind is Kind.TREE) for each in chosen)
     pattern = re.compile("|".join(patterns))
     return lambda name: pattern.fullmatch(name) is not None
-
-
-def is_temporary(name: str) -> bool:
-    """Return whether a relative path is the spare or the temporary file of an atomic write."""
-    return _TEMPORARY.fullmatch(name) is not None
 
 
 def delete(where: Where, occasion: Deleted) -> None:

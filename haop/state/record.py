@@ -22,8 +22,8 @@ from typing import Any, Generic, Protocol, Self, TypeAlias, TypeVar, cast
 import msgspec
 
 from haop.errors import Refused
-from haop.state import legacy
-from haop.system import mirror, state_file
+from haop.state import legacy, mirror
+from haop.system import state_file
 from haop.system.files import sync_folder
 
 DOT_HAOP = ".haop"  # in the project folder

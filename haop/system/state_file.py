@@ -5,7 +5,6 @@ suspended command must not delay a failover.
 
 haop must be able to record which nodes may be promoted even when the disk is full. So `write` keeps a spare
 file, `NAME.new`, with disk blocks already allocated: the next content is written there, then the spare is renamed.
-A durable change also reaches the `mirror` of its folder.
 """
 
 import fcntl
@@ -16,7 +15,6 @@ from itertools import count
 from pathlib import Path
 from typing import BinaryIO
 
-from haop.system import mirror
 from haop.system.files import sync_folder
 
 _RESERVED_BYTES = 4096  # one block of most file systems; a longer text needs free space
@@ -39,7 +37,6 @@ def replace(path: Path, content: str | bytes, *, mode: int = 0o644, durable: boo
                 temporary.unlink()
     if durable:
         sync_folder(path.parent)
-        mirror.follow(path)
 
 
 def write(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool = True) -> None:
@@ -58,7 +55,6 @@ def write(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool 
         spare.replace(path)
     if durable:
         sync_folder(path.parent)
-        mirror.follow(path)
     with suppress(OSError):  # this content is written; only the next one may not fit
         reserve(path, mode=mode)
 
@@ -90,7 +86,6 @@ def remove(path: Path) -> None:
     with suppress(FileNotFoundError):
         path.unlink()
         sync_folder(path.parent)
-    mirror.follow(path)
 
 
 def is_blank(path: Path) -> bool:

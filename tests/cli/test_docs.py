@@ -61,7 +61,9 @@ VERBS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("name", ["adoption_codes", "commands", "configuration", "deployments", "findings", "metrics"])
+@pytest.mark.parametrize(
+    "name", ["adoption_codes", "commands", "configuration", "deployments", "findings", "metrics", "records"]
+)
 def test_generated_page_is_up_to_date(name: str) -> None:
     """Line breaks are ignored: a library chooses them."""
     written = tool(name)

@@ -11,7 +11,7 @@ import pytest
 from haop.guard import config, process
 from haop.operations import status
 from haop.project import guard_hold
-from haop.project.placement import HOMES
+from haop.state import directory
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -94,7 +94,7 @@ def test_only_the_guard_has_the_socket_and_it_has_no_more_than_it_needs(served):
         assert name == "guard" or sources == []
         assert not [source for source in sources if source.startswith(str(served.project.root.parent))]
         assert stacks.inspect(served, name)["Config"]["Labels"]["com.centurylinklabs.watchtower.enable"] == "false"
-    socket, gate = os.stat(served.project.placement.socket), HOMES.stat()  # noqa: PTH116
+    socket, gate = os.stat(served.project.placement.socket), directory.ROOT.stat()  # noqa: PTH116
     assert (gate.st_gid, bool(gate.st_mode & 0o007)) == (socket.st_gid, bool(socket.st_mode & 0o002))
     assert stacks.try_docker("exec", stacks.container(served, "db1"), "touch", "/etc/haop/x").returncode
 

@@ -5,7 +5,7 @@ import shutil
 from contextlib import contextmanager
 
 from haop.guard import config as guard
-from haop.project.placement import home_of
+from haop.state import directory
 from haop.system.waiting import wait_until
 from tests.applications.clients import Miniflux
 from tests.applications.installation import HERE
@@ -57,7 +57,9 @@ def site_of(count, folder, more_images=()):
             for host in hosts:
                 host.power_off()
             for env in folder.glob(f"h*/miniflux/{OLD}/.env"):  # the hosts share that folder with this machine
-                shutil.rmtree(home_of(re.search(r"(?m)^CLUSTER_ID=(.*)", env.read_text())[1]), ignore_errors=True)
+                shutil.rmtree(
+                    directory.for_cluster(re.search(r"(?m)^CLUSTER_ID=(.*)", env.read_text())[1]), ignore_errors=True
+                )
 
 
 def build_notifier():

@@ -15,11 +15,10 @@ from typing import NamedTuple
 
 import pytest
 
-from haop.docker.images import name_of
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.errors import DeadlineExceeded
 from haop.guard import config as guard
-from haop.project.placement import home_of
+from haop.state import directory
 from haop.system.waiting import wait_until
 from tests.compose.stacks import build_test_image, docker
 from tests.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
@@ -91,7 +90,7 @@ class Stack:
         return {part: names for part, names in users.items() if APPLICATION not in names}
 
     def _used_by(self, container):
-        yield Part("image", name_of(container["Config"]).partition("@")[0])
+        yield Part("image", directory.cluster_name(container["Config"]).partition("@")[0])
         for network in container["NetworkSettings"]["Networks"].keys() - {"host", "none"}:
             yield Part("network", network)
         for mount in container["Mounts"]:
@@ -167,7 +166,7 @@ def adopted(folder):
         stack.await_write()
         shell.haop("adopt", "db", "--yes", "--backup", str(folder / "backups"))
         config, env = shell.folder / CLUSTER / "haop.toml", shell.folder / CLUSTER / ".env"
-        stack.home = home_of(re.search(r"(?m)^CLUSTER_ID=(.*)", env.read_text())[1])
+        stack.home = directory.for_cluster(re.search(r"(?m)^CLUSTER_ID=(.*)", env.read_text())[1])
         try:
             text = config.read_text().replace('durability = "async"', 'durability = "sync"')
             config.write_text(text.replace("# [notify]", "[notify]"))

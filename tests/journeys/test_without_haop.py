@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from haop.guard import config as guard
-from haop.project.placement import home_of
+from haop.state import directory
 from haop.system.clock import moment
 from haop.system.files import built, shipped
 from haop.system.waiting import wait_until
@@ -108,7 +108,7 @@ class Owner(Shell):
             raise
         finally:
             self.host.power_off()
-            if home := home_of(self.cluster_id):  # the host shares that folder with this machine
+            if home := directory.for_cluster(self.cluster_id):  # the host shares that folder with this machine
                 shutil.rmtree(home, ignore_errors=True)
 
 
@@ -152,7 +152,7 @@ def await_redundancy(owner, primary):
 
 def watches(owner, since):
     """Whether the guard has seen the primary since that time."""
-    if not (status := home_of(owner.cluster_id) / "guard" / "state.json").exists():
+    if not (status := directory.for_cluster(owner.cluster_id) / "guard" / "state.json").exists():
         return False
     seen = json.loads(status.read_text())
     return (seen["primary"], seen["doing"]) == ("db1", "watches") and seen["beat"] > since

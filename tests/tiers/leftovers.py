@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from haop.project.placement import home_of
+from haop.state import directory
 from tests.server import kernel
 
 # Of support.folder, lab.hosts and server_from, with the id of their process.
@@ -71,7 +71,7 @@ def _remove_stacks(folder):
             found = _run("docker", kind, "ls", "--quiet", *options, "--filter", f"label={_PROJECT}={project}").split()
             if found and kind == "volume":
                 for home in filter(
-                    None, map(home_of, _run("docker", kind, "inspect", "-f", _IDENTITY, *found).split())
+                    None, map(directory.for_cluster, _run("docker", kind, "inspect", "-f", _IDENTITY, *found).split())
                 ):
                     shutil.rmtree(home, ignore_errors=True)
             if found:

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from haop.operations import render
-from haop.project.record_file import RecordFile
 from haop.runtimes.local import logs
 from haop.state import event_log
 from haop.state.core.operations import EVENTS
+from haop.state.record import Record
 from haop.system import state_file
 from tests import support
 
@@ -60,12 +60,12 @@ def test_a_record_in_new_folders_is_durable(tmp_path, flushed, write, folder_by)
 
 
 def test_a_removed_record_stays_removed_and_nothing_is_flushed_needlessly(tmp_path, flushed):
-    record = RecordFile(tmp_path / "step.json", Step)
-    record.write(Step(1))
-    record.write(None)
-    assert after_cut(flushed, tmp_path, record.path) is None
+    record = Record("step.json", Step, about="", reserved=True)
+    record.write(tmp_path, Step(1))
+    record.write(tmp_path, None)
+    assert after_cut(flushed, tmp_path, record.path(tmp_path)) is None
     flushed.clear()
-    record.write(None)
+    record.write(tmp_path, None)
     state_file.replace(tmp_path / "cache", "", durable=False)
     assert flushed == {}
 

@@ -1,13 +1,14 @@
 """The lock of `haop up --from-backup`, in a folder that was copied whole from a lost machine."""
 
 from haop.cluster import command_lock
-from haop.project import guard_hold, placement
+from haop.project import guard_hold
+from haop.state import directory
 from tests import support
 
 
 def test_guard_is_held_although_the_folder_links_to_a_lost_home(folder):
     project = support.make_project(folder / "shop").project
     project.state.mkdir(exist_ok=True)
-    (project.state / "guard").symlink_to(placement.HOMES / "of-the-lost-machine" / "guard")
+    (project.state / "guard").symlink_to(directory.ROOT / "of-the-lost-machine" / "guard")
     with command_lock.held(project, None, "up", replacing=True):
         assert guard_hold.ACTING.command(project) == "up"

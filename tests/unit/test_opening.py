@@ -22,10 +22,10 @@ from haop.project import (
     loading,
     migration,
     moved,
-    placement,
     project_folder,
     toml_text,
 )
+from haop.state import directory
 from haop.state.core import pairing
 from haop.state.core.move import Departure
 from haop.state.core.pairing import LINK_FOLDER, PEER_FILES, Pairing, Stage
@@ -59,7 +59,7 @@ def files(name, identity):
 @pytest.fixture
 def started(folder, monkeypatch):
     """Makes the folder and the home of a Compose cluster that has run."""
-    monkeypatch.setattr(placement, "HOMES", folder / "homes")
+    monkeypatch.setattr(directory, "ROOT", folder / "homes")
 
     def start(name, more=""):
         texts = files(name, f"id-{name}")

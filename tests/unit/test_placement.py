@@ -7,8 +7,9 @@ import sys
 
 import pytest
 
-from haop.project import applied, locks, placement, records
+from haop.project import applied, locks, placement
 from haop.runtimes.compose import machine
+from haop.state import directory
 from haop.state.core.configuration import PLACEMENT, Placement
 
 USUAL = {"KernelVersion": platform.release(), "DockerRootDir": "/var/lib/docker", "Components": [{"Name": "Engine"}]}
@@ -36,7 +37,7 @@ def test_engines_that_cannot_share_locks_have_no_home(facts, reason):
 
 
 def test_records_move_to_the_home_and_back_without_a_loss(tmp_path, monkeypatch):
-    monkeypatch.setattr(placement, "HOMES", tmp_path / "homes")
+    monkeypatch.setattr(directory, "ROOT", tmp_path / "homes")
     state, home = tmp_path / ".haop", tmp_path / "homes" / "0123"
     files = {"guard/last": "db2", "guard/lock": "", "salvage/a/wal": "x", "open.json": "{}", "events.jsonl": "1\n2\n"}
     for name, text in {**files, "tls/ca.key": "key"}.items():
@@ -47,11 +48,11 @@ def test_records_move_to_the_home_and_back_without_a_loss(tmp_path, monkeypatch)
     del files["guard/lock"]
 
     for _ in range(2):
-        records.gather(state, home)
+        directory.gather(state, home)
         assert {name: each.decode() for name, each in applied.of_folder(home).items()} == {**files, "gathered": ""}
-    assert ((state / "guard" / "last").read_text(), records.linked_home(state)) == ("db2", home)
+    assert ((state / "guard" / "last").read_text(), directory.linked_from(state)) == ("db2", home)
 
-    records.dissolve(home, state)
+    directory.delete(home, state)
     assert {name: each.decode() for name, each in applied.of_folder(state).items()} == {**files, "tls/ca.key": "key"}
     assert (home.exists(), [path for path in state.iterdir() if path.is_symlink()]) == (False, [])
 

@@ -5,8 +5,9 @@ This needs only access to Docker, so the project folder may be lost.
 
 import os
 
-from haop.project import CURRENT, Project, applied
+from haop.project import Project, applied
 from haop.runtimes.compose.bundle import PROJECT_FILES, PROJECT_VOLUME, RECORDS_VOLUME
+from haop.state.core.configuration import CURRENT
 
 
 def clusters() -> list[str]:

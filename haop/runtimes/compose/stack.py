@@ -18,15 +18,15 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Service
 from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.audit import record
-from haop.project.placement import HOMES, NotPlaced
+from haop.project.placement import NotPlaced
 from haop.runtimes.base import Step
 from haop.runtimes.compose import bundle, logs, preflight, state_volume
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
+from haop.state import directory, mirror
 from haop.state.core.configuration import Placement
 from haop.state.core.runtimes import CONTAINER_DEFINITION, PROTECTED_DEFINITIONS
-from haop.system import mirror
 from haop.system.waiting import in_background
 
 if TYPE_CHECKING:
@@ -151,8 +151,8 @@ class ContainerCreator:
         try:
             containers.start(APPLY)
         except HaopError as error:
-            if str(HOMES) in error.output:
-                raise _no_state_directory_error(f"Docker cannot create {HOMES}") from error
+            if str(directory.ROOT) in error.output:
+                raise _no_state_directory_error(f"Docker cannot create {directory.ROOT}") from error
             raise
         if containers.wait(APPLY):
             reason = " / ".join(containers.log(APPLY, None, follow=False, last=3))
@@ -160,7 +160,7 @@ class ContainerCreator:
                 f"cannot apply the configuration: {reason}", hint=Hint("remove the cause, then: haop up", "up")
             )
         if not project.placement.no_home and project.records == project.state:
-            raise _no_state_directory_error(f"this machine and Docker do not have the same {HOMES}")
+            raise _no_state_directory_error(f"this machine and Docker do not have the same {directory.ROOT}")
         if copy := mirror.of(project.records):
             copy.catch_up()  # the volume may be new
         state_volume.complete_refill(project)

@@ -23,15 +23,11 @@ from haop.project import Project
 from haop.project.audit import record
 from haop.runtimes.compose import bundle
 from haop.runtimes.compose.bundle import RECORDS_VOLUME
-from haop.state.core.configuration import APPLIED
-from haop.system import mirror
+from haop.state import directory
+from haop.state.core.directory import REFILLED
 from haop.system.files import shipped
 
 _MOUNT = Path("/", RECORDS_VOLUME)  # in the containers that have the volume
-_REFILLED = ".refilled"
-# Locks, spare files, and the log of a guard that is a process.
-_IGNORED = ("lock", "acting", "next", "promotion-held", "claims", "collecting", "*.new", "log", "log.*")
-_VOLATILE = ("state.json", "contact.json", "copied.json", "round", "trends.json")
 _BUSY = 75
 _REFILL = f'await_commands -n || exit {_BUSY}\nif is_home_lost; then open_homes "$1"; fi\nrefill_home\n'
 
@@ -39,8 +35,7 @@ _REFILL = f'await_commands -n || exit {_BUSY}\nif is_home_lost; then open_homes 
 def attach_mirror(project: Project) -> None:
     """From here on the records that this process writes reach the volume. Docker is not asked before the first."""
     if project.home:
-        find = partial(_find, project, project.home.name)
-        mirror.attach(mirror.Mirror(project.home, find, marker=APPLIED.name, ignored=_IGNORED, volatile=_VOLATILE))
+        directory.attach_mirror(project.home, partial(_find, project, project.home.name))
 
 
 def refill(project: Project) -> None:
@@ -79,7 +74,7 @@ def refill(project: Project) -> None:
 
 def complete_refill(project: Project) -> None:
     """Restart the services that mount a folder of the home: theirs is deleted, or had another owner at their start."""
-    if not (project.home and project.records == project.home and (project.home / _REFILLED).exists()):
+    if not (project.home and project.records == project.home and REFILLED.path(project).exists()):
         return
     spec = project.spec
     containers = Containers(spec.name, project.home.name)
@@ -90,7 +85,7 @@ def complete_refill(project: Project) -> None:
             if uses_home and found["State"]["Running"]:
                 client.restart(found["Id"])
     with suppress(FileNotFoundError):  # the guard and a command may both be here
-        (project.home / _REFILLED).rmdir()
+        REFILLED.path(project).rmdir()
         record(project, "refill", f"{project.home} was lost; its records are back from the volume {_volume(project)}")
 
 

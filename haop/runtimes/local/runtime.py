@@ -20,12 +20,12 @@ from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.postgres import binaries
-from haop.project import CURRENT, STACK, Project, applied, project_folder
+from haop.project import STACK, Project, applied, project_folder
 from haop.runtimes import fence_marker, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
-from haop.state.core.configuration import APPLIED
+from haop.state.core.configuration import APPLIED, CURRENT
 from haop.state.core.runtimes import NODE_FOLDERS
 from haop.system import pids
 from haop.system.privileges import RunAs

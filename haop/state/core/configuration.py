@@ -10,7 +10,7 @@ from haop.state.record import Deleted, Entry, Kind, Location, Record
 RENDERED_DIGESTS = Record(
     "rendered.json",
     dict[str, str],
-    about="The digests of the files in `stack/`, by which haop recognises your edits.",
+    about="The digests of the files in `stack/`, which show whether you have edited one.",
     location=Location.PROJECT,
 )
 EDITED_STACK = Entry(
@@ -48,6 +48,16 @@ APPLIED = Entry(
     mirrored=False,  # `apply.sh` writes it into the mirror's volume
     moved=False,
     linked=True,
+)
+CURRENT, NEXT = ".current", ".new"  # links to the versions of each part of `applied`: see `haop.project.applied`
+APPLIED_CONFIGURATION = Entry(
+    "applied/project/.current",
+    about="The applied `haop.toml`, `.env` and certificates.",
+    kind=Kind.TREE,
+    deleted=Deleted.WITH_CONFIGURATION,
+    secret=True,
+    mirrored=False,
+    moved=False,
 )
 STAGED_CONFIGURATION = Record(
     "secrets/project.json",
@@ -118,13 +128,6 @@ PLACEMENT = Record(
     "placement.json",
     Placement,
     about="On Compose: Docker's socket, and why this machine has no state directory or no guard service.",
-)
-CLUSTER_NAME = Record(
-    "name",
-    str,
-    about="The name of the cluster to which the state directory belongs.",
-    deleted=Deleted.WITH_CONFIGURATION,
-    moved=False,
 )
 # The core copies these two into the applied configuration; `haop.application.adoption_record` knows the content.
 ADOPTION = Record(

@@ -16,8 +16,9 @@ from enum import StrEnum
 from pathlib import Path
 
 from haop.model.application_report import FilesReport, ServicesReport
+from haop.state import mirror
 from haop.state.record import Deleted, Entry, Kind, Record
-from haop.system import mirror, state_file
+from haop.system import state_file
 
 SILENT_SECONDS = 20.0
 BOOT_SECONDS = (

@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -14,9 +15,11 @@ from haop.engines import discarded_wal
 from haop.guard.failed_services import has_its_role
 from haop.guard.other_machine import OtherMachine
 from haop.project import applied
+from haop.state import directory, mirror
 from haop.state.core import pairing
+from haop.state.core.failover import LAST_PRIMARY, PAUSE, Pause
 from haop.state.core.pairing import LINK_FOLDER
-from haop.system import mirror, state_file
+from haop.state.record import Record
 from haop.system.files import shipped
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(sys.platform != "linux", reason="only Linux has homes")]
@@ -34,9 +37,7 @@ def home(tmp_path, monkeypatch):
     home = tmp_path / "homes" / "0123"
     for folder in (home / "applied", tmp_path / "volume" / "0123" / "applied"):
         folder.mkdir(parents=True)
-    mirror.attach(
-        mirror.Mirror(home, lambda: tmp_path / "volume" / "0123", marker="applied", ignored=["*.new"], volatile=[])
-    )
+    directory.attach_mirror(home, lambda: tmp_path / "volume" / "0123")
     return home
 
 
@@ -46,9 +47,9 @@ def mirrored(home):
 
 def test_a_lost_home_gets_back_what_was_written_last_and_nothing_that_was_removed(home):
     for primary in ("db1", "db2"):
-        state_file.write(home / "guard" / "last", primary, mode=0o600)
-    state_file.replace(home / "guard" / "pause.json", "{}")
-    state_file.remove(home / "guard" / "pause.json")
+        replace(LAST_PRIMARY, secret=True).write(home, primary)
+    PAUSE.write(home, Pause(why="a test", actor="", at=""))
+    PAUSE.remove(home)
     pairing.write(home, own := pairing.Pairing(stage=pairing.Stage.YIELDED, peer="b", term=3))
     shutil.rmtree(home)
     (home / "link").mkdir(parents=True)  # as Docker does for a mount
@@ -75,9 +76,9 @@ def test_a_mirror_on_a_full_disk_lacks_a_record_rather_than_keep_an_old_one(home
     def fail(*_):
         raise OSError(errno.ENOSPC, "full")
 
-    state_file.write(home / "behind.json", "db2 has everything")
+    Record("behind.json", str, about="").write(home, "db2 has everything")
     monkeypatch.setattr(shutil, "copyfileobj", fail)
-    state_file.write(home / "behind.json", "db2 is behind")
+    Record("behind.json", str, about="").write(home, "db2 is behind")
     assert mirrored(home) == {}
     with pytest.raises(OSError, match="full"):
         mirror.copy(home / "behind.json")
@@ -87,7 +88,7 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
     def overtaken(old, new):
         monkeypatch.undo()
         new.write(old.read())
-        state_file.write(home / "last", "db2")
+        Record("last", str, about="").write(home, "db2")
 
     (home / "last").write_text("db1")
     monkeypatch.setattr(shutil, "copyfileobj", overtaken)
@@ -106,7 +107,7 @@ def test_a_guard_that_has_lost_its_relation_does_not_act_but_one_whose_relation_
 
 def test_a_mirror_that_cannot_be_opened_is_not_tried_in_each_round(home):
     find = Mock(side_effect=OSError("hidden"))
-    closed = mirror.Mirror(home, find, marker="applied", ignored=[], volatile=[])
+    closed = mirror.Mirror(home, find, marker="applied", is_ignored=Mock(), is_volatile=Mock())
     for _ in range(10):
         closed.catch_up()
     assert find.call_count == 2

@@ -1,19 +1,17 @@
 """Keeps a second copy of a folder of records, from which that folder is filled again after its loss.
 
-`state_file` passes each durable change on before it returns, so a record is in the mirror before its writer acts on it.
+`Record.write` passes each durable change on before it returns, so a record is mirrored before its writer acts on it.
 `catch_up` and `prune` follow all other changes. Writers take no lock: a suspended command must not delay a failover.
 """
 
 import fcntl
 import os
-import re
 import shutil
 import stat
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from errno import ENOSPC
-from fnmatch import translate
 from pathlib import Path
 
 from haop.errors import HaopError
@@ -35,8 +33,8 @@ class Mirror:
         folder: the original.
         find: returns the folder of the copy, or None; it may be slow.
         marker: a folder that each side has only while it is complete.
-        ignored: patterns of the names that are not copied.
-        volatile: names of files that change all the time, and are not flushed.
+        is_ignored: whether a relative path is not copied.
+        is_volatile: whether the copy of a relative path needs no flush.
     """
 
     def __init__(
@@ -45,14 +43,14 @@ class Mirror:
         find: Callable[[], Path | None],
         *,
         marker: str,
-        ignored: Sequence[str],
-        volatile: Sequence[str],
+        is_ignored: Callable[[str], bool],
+        is_volatile: Callable[[str], bool],
     ) -> None:
         self.folder = folder
         self._find = find
         self._marker = marker
-        self._ignored = re.compile("|".join(map(translate, (marker, ".*", *ignored))))
-        self._volatile = volatile
+        self._is_ignored = is_ignored
+        self._is_volatile = is_volatile
         self._found: Path | None = None
         self._has_searched = False
         self._failures, self._failed_at = 0, 0.0
@@ -60,7 +58,7 @@ class Mirror:
     def copy(self, path: Path) -> None:
         """Make the copy of a file or folder what the original is, also if that is gone. Raises `OSError`."""
         name = path.relative_to(self.folder)
-        if any(map(self._is_ignored, name.parts)) or not (target := self._target()):
+        if self._is_ignored(str(name)) or not (target := self._target()):
             return
         if not os.path.lexists(path):
             _cancel_others(target / name)
@@ -74,7 +72,7 @@ class Mirror:
                 _replace_now(each, copy)
 
     def catch_up(self) -> None:
-        """Copy the files that have changed in another way than through `state_file`."""
+        """Copy the files that have changed in another way than through `Record.write`."""
         if not (self._is_whole(self.folder) and (target := self._target(again=True))):
             return
         copies = dict(self._below(target))
@@ -86,7 +84,7 @@ class Mirror:
                 if path.is_dir():  # links lead to the empty ones, too
                     _make_folder(path, copy)
                 elif _version(path) != _version(copy) and self._is_whole(self.folder):
-                    _replace(path, copy, flush=path.name not in self._volatile, spared=_SPARED_BYTES)
+                    _replace(path, copy, flush=not self._is_volatile(name), spared=_SPARED_BYTES)
 
     def prune(self) -> None:
         """Remove the copies of what was removed, unless the whole folder is being removed."""
@@ -132,9 +130,6 @@ class Mirror:
     def _is_whole(self, folder: Path | None) -> bool:
         return folder is not None and os.path.isdir(folder / self._marker)  # noqa: PTH112 - it never raises
 
-    def _is_ignored(self, name: str) -> bool:
-        return self._ignored.match(name) is not None
-
     def _entries(self, path: Path) -> Iterator[Path]:
         """Regular files and folders only: a service that may write one folder must not reach others by a link."""
         with suppress(OSError):  # it was removed meanwhile
@@ -142,13 +137,13 @@ class Mirror:
             if stat.S_ISREG(mode) or stat.S_ISDIR(mode):
                 yield path
             if stat.S_ISDIR(mode):
-                yield from (path / name for name, _ in self._below(path))
+                yield from (self.folder / name for name, _ in self._below(path, f"{path.relative_to(self.folder)}/"))
 
     def _below(self, folder: Path | str, prefix: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
         """The same entries below a folder, with relative names. The guard scans often, and a `Path` is slow to make."""
         with suppress(OSError):  # it was removed meanwhile
             for entry in list(os.scandir(folder)):
-                if self._is_ignored(entry.name):
+                if self._is_ignored(prefix + entry.name):
                     continue
                 if entry.is_file(follow_symlinks=False):
                     yield prefix + entry.name, entry

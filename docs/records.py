@@ -1,0 +1,71 @@
+"""Generates docs/records.md from the declarations in haop/state/core/ and in each feature's records.py.
+
+Run it after a change there: .venv/bin/python docs/records.py
+"""
+
+import sys
+from pathlib import Path
+
+from haop.state import declarations
+from haop.state.record import Deleted, Entry, Kind, Location
+
+PAGE = Path(__file__).with_name("records.md")
+
+HEAD = """\
+# Stored files
+
+<!-- Written by docs/records.py. Do not edit: change the declarations, then run it again. -->
+
+This page lists every file that haop keeps in `.haop/` and in a cluster's [state directory](applied.md#where-it-is).
+Do not edit these files, and delete one only if a message of haop asks for that.
+
+Only its owner can read a file that is marked *secret*. A *volatile* file is not flushed to the disk, so a power cut can
+lose its last change. A name that ends in `.new` is the temporary file of a write, or reserves disk space for the next
+write."""
+SECTIONS = {
+    Location.PROJECT: "## In `.haop/`\n\nThese files are lost with the project folder.",
+    Location.RECORDS: (
+        "## In the state directory\n\n"
+        "A cluster without a state directory has these files in `.haop/`. A volume mirrors the state directory,\n"
+        "except for locks and sockets. `haop down --volumes` moves the files that it does not delete back to `.haop/`."
+    ),
+    Location.BOTH: "## In both\n\nhaop reads the file in the state directory, and keeps a copy in `.haop/`.",
+}
+DELETED_BY = {
+    Deleted.BY_USER: "you",
+    Deleted.BY_ITS_WRITER: "haop, when it is outdated",
+    Deleted.WITH_DATA: "`haop down --volumes`",
+    Deleted.WITH_ALL_DATA: "`haop down --volumes`, unless an adopted volume stays",
+    Deleted.WITH_CONFIGURATION: "`haop down --volumes`",
+    Deleted.WITH_PAIRING: "`haop follow --stop`, `haop down --volumes`",
+}
+
+
+def main() -> int:
+    PAGE.write_text(page(), encoding="utf-8")
+    return 0
+
+
+def page() -> str:
+    lines = [HEAD]
+    for location, introduction in SECTIONS.items():
+        lines += [f"\n{introduction}\n\n| path | content | marks | deleted by |\n|---|---|---|---|"]
+        lines += [row(entry) for entry in declarations.entries() if entry.location is location]
+    return "\n".join([*lines, ""])
+
+
+def row(entry: Entry) -> str:
+    marks = {
+        "lock": entry.kind is Kind.LOCK,
+        "socket": entry.kind is Kind.SOCKET,
+        "secret": entry.secret,
+        "volatile": not entry.durable,
+        "not mirrored": not entry.mirrored,
+        "linked from `.haop/`": entry.linked,
+    }
+    path = entry.name + "/" * (entry.kind in {Kind.FOLDER, Kind.TREE})
+    return f"| `{path}` | {entry.about} | {', '.join(filter(marks.get, marks))} | {DELETED_BY[entry.deleted]} |"
+
+
+if __name__ == "__main__":
+    sys.exit(main())
