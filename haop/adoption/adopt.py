@@ -70,7 +70,7 @@ def execute(
         try:
             return _execute(placement.for_up(cluster, progress), state, progress, passwords)
         except NotPlaced as error:
-            return _execute(placement.adopt(cluster, error.instead), state, progress, passwords)
+            return _execute(placement.store(cluster, error.instead), state, progress, passwords)
     except _RehearsalFailed as error:
         _abandon(cluster, state)
         message = f"the rehearsal failed, and {state.container} is unchanged: {error.message}"

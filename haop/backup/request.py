@@ -5,7 +5,7 @@ from collections.abc import Callable
 from haop.backup import from_backup, restore
 from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
-from haop.operations import placement, rejoin, up
+from haop.operations import placement, rejoin, up, up_steps
 from haop.operations.status import Assessment
 from haop.project import differences, locks
 from haop.system.dialogue import Operator, on_interrupt
@@ -33,7 +33,7 @@ def up_from_backup(
     prune: bool,
 ) -> tuple[Cluster, Assessment]:
     """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster."""
-    cluster = placement.for_up(up.follow_changes(cluster, operator), operator)
+    cluster = placement.for_up(up_steps.follow_changes(cluster, operator), operator)
     recovery, origin = from_backup.restore_first_node(cluster, request, operator)
     report(recovery)
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)

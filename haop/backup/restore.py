@@ -18,7 +18,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config import limits
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.operations import declared, outage, status, up
+from haop.operations import declared, outage, status, up, up_steps
 from haop.postgres import replication
 from haop.postgres.connection import connected
 from haop.project import guard_hold
@@ -107,7 +107,7 @@ class ClusterRestore:
         self._placed = False
         self._old: tuple[str, str] | None = None
 
-    def run(self, progress: Progress, consent: up.Consent) -> status.Assessment:
+    def run(self, progress: Progress, consent: up_steps.Consent) -> status.Assessment:
         """Recover a backup while the cluster runs, replace the current data with it, and start the cluster.
 
         Raises:

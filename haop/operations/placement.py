@@ -19,7 +19,7 @@ def for_up(cluster: Cluster, progress: Progress) -> Cluster:
 
     What did not work at the last `haop up` is tried again.
     """
-    return cluster if cluster.deployment is not COMPOSE else adopt(cluster, _best(cluster, progress))
+    return cluster if cluster.deployment is not COMPOSE else store(cluster, _best(cluster, progress))
 
 
 @contextmanager
@@ -53,10 +53,10 @@ def for_render(cluster: Cluster) -> Cluster:
     no_home = best.no_home or before.no_home
     no_service = no_home or best.no_service or before.no_service
     # The result may be started on another machine, where the cgroup of this driver would be refused.
-    return adopt(cluster, replace(best, no_home=no_home, no_service=no_service, is_cgroupfs=before.is_cgroupfs))
+    return store(cluster, replace(best, no_home=no_home, no_service=no_service, is_cgroupfs=before.is_cgroupfs))
 
 
-def adopt(cluster: Cluster, chosen: Placement) -> Cluster:
+def store(cluster: Cluster, chosen: Placement) -> Cluster:
     """Store where the cluster's records and guard are, and return the cluster with that placement."""
     project = cluster.project
     if chosen != placement.read(project.records) or not PLACEMENT.exists(project):

@@ -13,12 +13,10 @@ from haop.model.hint import Hint
 from haop.model.settings import Restarts
 from haop.operations import declared, outage, restart, sizing, status, switchover, up_steps
 from haop.operations.sidecar_restart import restart_sidecars
-from haop.operations.up_steps import Consent, follow_changes, refuse, require_unedited_stack
+from haop.operations.up_steps import Consent, refuse, require_unedited_stack
 from haop.state.core import replacement
 from haop.state.core.replacement import Task
 from haop.system.progress import Progress
-
-__all__ = ["Consent", "follow_changes", "refuse", "require_startable", "require_unedited_stack", "up"]
 
 
 def up(

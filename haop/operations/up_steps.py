@@ -59,7 +59,7 @@ def run(cluster: Cluster, progress: Progress, options: Options) -> status.Assess
         with placement.restored_on_error(cluster.project):
             return _Up(placement.for_up(cluster, progress), progress, options).run()
     except NotPlaced as error:
-        return _Up(placement.adopt(cluster, error.instead), progress, options).run()
+        return _Up(placement.store(cluster, error.instead), progress, options).run()
 
 
 def run_unattended(cluster: Cluster, progress: Progress) -> None:

@@ -139,7 +139,7 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
     return files
 
 
-def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: Mapping[str, object]) -> dict[str, str]:
+def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: template_values.Initdb) -> dict[str, str]:
     """Render the files with which a Patroni node creates a new cluster, and return their texts by file name.
 
     Args:
@@ -217,7 +217,7 @@ def tunnel(values: template_values.Tunnel) -> str:
     return _render("tunnel.cfg", values)
 
 
-def override(values: Mapping[str, object]) -> str:
+def override(values: template_values.Override) -> str:
     """Render the Compose override that makes haop's endpoint the database service of an application."""
     return _render("endpoint/override.yaml", values)
 

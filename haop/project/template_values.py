@@ -169,3 +169,29 @@ class CnpgManifest(TypedDict):
     ports: str
     user: str
     key: str  # of that user's password in `.env`
+
+
+class Initdb(TypedDict):
+    """The variables of `hosts/initdb.sh.j2`, besides the cluster's name."""
+
+    files: PurePath
+    programs: str
+    failure: PurePath
+    kept: str  # the file of the settings that init scripts have made
+    users: Mapping[str, str]  # by purpose, quoted for the shell
+
+
+class Override(TypedDict):
+    """The variables of `endpoint/override.yaml.j2`."""
+
+    heading: str
+    end: str
+    service: str
+    cluster: str
+    keys: Mapping[str, object]  # of the Compose service
+    entries: Mapping[str, Sequence[str]]
+    project: str
+    folder: str
+    mount: str
+    variables: Mapping[str, str]
+    on_default: bool  # whether the service is only on Compose's implicit network

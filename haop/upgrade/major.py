@@ -18,7 +18,7 @@ from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
-from haop.operations import outage, status, up
+from haop.operations import outage, status, up, up_steps
 from haop.operations.apply import apply
 from haop.postgres import replication
 from haop.project import Project, data_version, guard_hold
@@ -276,7 +276,7 @@ def go_back(project: Project, begun: UpgradeRecord, progress: Progress, lost: st
         raise Refused(f"the host of {' and of '.join(silent)} does not answer", hint="start it, then repeat this")
     nodes = [name for name in nodes if name not in silent]
     jobs.get_programs(old, progress)
-    up.require_unedited_stack(old)
+    up_steps.require_unedited_stack(old)
     if has_run := bool(begun.started_at):
         up.require_startable(old, with_backups=False)
         _require_old_data(old, begun)

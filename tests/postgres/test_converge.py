@@ -24,7 +24,7 @@ from haop.drills.workload import Workload
 from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.health import Health
-from haop.operations import failover, restart
+from haop.operations import failover, restart, up_steps
 from haop.operations import up as operation
 from haop.operations.down import down
 from haop.operations.status import Assessment
@@ -66,7 +66,7 @@ class Shop:
             line = f'{name} = "{value}"\n' if value else ""
             path.write_text(re.sub(r"^(\[postgres.parameters\].*\n)", rf"\g<1>{line}", text, flags=re.MULTILINE))
 
-    def up(self, consent: operation.Consent = operation.refuse, *, prune: bool = False) -> Assessment:
+    def up(self, consent: up_steps.Consent = up_steps.refuse, *, prune: bool = False) -> Assessment:
         return operation.up(self.cluster, Quiet(), consent, prune=prune)
 
     def start_times(self) -> Mapping[str, datetime]:

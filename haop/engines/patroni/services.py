@@ -29,7 +29,7 @@ from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.model.versions import VERSIONS
 from haop.postgres.roles import READER
-from haop.project import Secrets, certificates, rendering
+from haop.project import Secrets, certificates, rendering, template_values
 from haop.runtimes.hosts.init_scripts import FAILURE
 from haop.system import package
 from haop.system.files import shipped
@@ -171,7 +171,7 @@ def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
         "REWIND": (secrets.rewind_user, secrets.rewind_password),
         "MONITOR": (secrets.monitor_user, secrets.monitor_password),
     }
-    values = {
+    values: template_values.Initdb = {
         "files": _FILES,
         "programs": _programs(spec),
         "failure": FAILURE,
