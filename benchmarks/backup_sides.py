@@ -32,7 +32,7 @@ from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
 from haop.system.progress import NO_PROGRESS
 from haop.project import load
-recovery = Recovery.of_running(Cluster.of(load(Path(sys.argv[1]))), Target(), NO_PROGRESS)
+recovery = Recovery.plan_for_running(Cluster.of(load(Path(sys.argv[1]))), Target(), NO_PROGRESS)
 recovery.stage(sys.argv[2], NO_PROGRESS, "primary", "")
 """
 _BARMAN = """

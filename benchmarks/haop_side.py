@@ -49,7 +49,7 @@ class HaopSide(Side):
         if isinstance(self.cluster.runtime, ComposeRuntime):
             first = container_process(self.cluster, node)
             return next(each for each in (first, *first.children(recursive=True)) if each.name() == "postgres")
-        data = self.cluster.project.state / "local" / node / "data"
+        data = self.cluster.project.dot_haop / "local" / node / "data"
         return psutil.Process(int((data / "postmaster.pid").read_text().split()[0]))
 
     def kill(self, node: str) -> None:
@@ -103,7 +103,7 @@ def phases(detail: str) -> dict[str, float]:
 def guard_state(project: Project) -> dict[str, object]:
     """The content of the guard's state file; empty if there is none."""
     try:
-        return dict(json.loads((project.state / "guard" / "state.json").read_text()))
+        return dict(json.loads((project.dot_haop / "guard" / "state.json").read_text()))
     except (OSError, ValueError):
         return {}
 

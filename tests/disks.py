@@ -65,7 +65,7 @@ def small_folder(folder: Path) -> Iterator[None]:
 
 @contextmanager
 def _small_disk(cluster: Cluster, node: str, image: Path) -> Iterator[None]:
-    home = cluster.project.state / "local" / node
+    home = cluster.project.dot_haop / "local" / node
     with _device(image, _SIZE) as device:
         if cluster.project.spec.runtime == "compose":
             name, cluster_id = cluster.project.spec.name, cluster.secrets.cluster_id
@@ -113,7 +113,7 @@ def small_project(runtime: str, folder: Path) -> Iterator[Cluster]:
         made.callback(unmount, home)
         cluster = support.make_project(home / "shop", runtime=runtime, guard=True, nodes=3, durability="sync")
         if runtime == "local":
-            local = cluster.project.state / "local"
+            local = cluster.project.dot_haop / "local"
             local.mkdir(parents=True)
             _run("mount", "--bind", str(data), str(local))
             made.callback(unmount, local)

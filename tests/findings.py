@@ -29,7 +29,7 @@ def backup_disk(cluster, data=None):
     `data` is a folder on that file system, if it is not where the runtime keeps data by default.
     """
     project = cluster.project
-    data = data or ("/var/lib/docker" if project.spec.deployment.in_containers else project.state)
+    data = data or ("/var/lib/docker" if project.spec.deployment.in_containers else project.dot_haop)
     repository = project.spec.sidecars["backup"].repository
     return {"backup-disk"} if Path(repository).stat().st_dev == Path(data).stat().st_dev else set()
 

@@ -299,7 +299,7 @@ def destroy(cluster: Cluster) -> None:
         cluster.runtime.down(volumes=True, report=lambda _: None)
         return
     for node in cluster.project.spec.nodes:
-        data.release(cluster.project.state / "local" / node.name / "data", local(cluster).run_as)
+        data.release(cluster.project.dot_haop / "local" / node.name / "data", local(cluster).run_as)
 
 
 def crash(cluster: Cluster) -> None:
@@ -312,7 +312,7 @@ def crash(cluster: Cluster) -> None:
 
 def applied_file(cluster: Cluster, name: str) -> Path:
     """The copy of a file of `stack/` that the nodes use."""
-    folder = cluster.project.state / "applied" / "stack"
+    folder = cluster.project.dot_haop / "applied" / "stack"
     if cluster.deployment.in_containers:
         volume = cluster.runtime.containers("db1").client.inspect_volume(f"{cluster.project.spec.name}_haop_stack")
         folder = Path(volume["Mountpoint"])
@@ -328,7 +328,7 @@ def run_shell_on_node(cluster: Cluster, node: str, script: str) -> str:
     """Run a shell script as the servers' user, with PGDATA set, bypassing haop; returns its output."""
     if isinstance(cluster.runtime, LocalRuntime):
         environment = {
-            "PGDATA": str(cluster.project.state / "local" / node / "data"),
+            "PGDATA": str(cluster.project.dot_haop / "local" / node / "data"),
             "PATH": f"{cluster.runtime._bindir}:{os.environ['PATH']}",
         }
         run_as = cluster.runtime.run_as
@@ -403,7 +403,7 @@ def started_outside_haop(cluster: Cluster, node: str) -> Iterator[None]:
 
 def chown_to_server_user(cluster: Cluster) -> None:
     """Give the files that a test has created in the nodes' folders to the servers' user, as haop does."""
-    home, run_as = cluster.project.state / "local", local(cluster).run_as
+    home, run_as = cluster.project.dot_haop / "local", local(cluster).run_as
     for path in (home, *home.rglob("*")):
         os.chown(path, run_as.uid, run_as.gid, follow_symlinks=False)
 

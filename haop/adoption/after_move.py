@@ -23,7 +23,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.application.records import HOSTS_OVERRIDE
 from haop.cluster import Cluster
-from haop.docker.containers import GUEST
+from haop.docker.containers import ADOPTED_SERVICE_OF
 from haop.errors import HaopError, Refused
 from haop.project import CONFIG, Project, adopted_projects, load, load_folder, moved, project_folder
 from haop.system.progress import Progress
@@ -89,5 +89,8 @@ def join(cluster: Cluster, folder: Path) -> None:
 def _has_other_cluster(project: Project, lines: Override) -> bool:
     """Whether the service's container is the endpoint of another cluster."""
     with suppress(HaopError), connect_client() as docker:  # an operator's machine needs no Docker
-        return bool((found := docker.of_service(lines)) and found["Labels"].get(GUEST) not in {None, project.spec.name})
+        return bool(
+            (found := docker.of_service(lines))
+            and found["Labels"].get(ADOPTED_SERVICE_OF) not in {None, project.spec.name}
+        )
     return False

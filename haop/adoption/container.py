@@ -17,7 +17,7 @@ from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Moun
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.docker import listing, registry, selinux, temporary
-from haop.docker.containers import GUEST, IDENTITY
+from haop.docker.containers import ADOPTED_SERVICE_OF, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
 from haop.docker.files import packed
 from haop.docker.volumes import exists, readers, servers, users, writers
@@ -127,7 +127,7 @@ class OldContainerClient:
             running=running,
             restart=_policy(host["RestartPolicy"]),
             removed_when_stopped=bool(host["AutoRemove"]),
-            managed_by_haop=IDENTITY in labels or GUEST in labels,
+            managed_by_haop=IDENTITY in labels or ADOPTED_SERVICE_OF in labels,
             user=config["User"],
             environment=environment,
             password=environment.get("POSTGRES_PASSWORD", ""),

@@ -34,14 +34,14 @@ def find(cluster: Cluster, state: AdoptionRecord, adopted: str, progress: Progre
     spec, lines, containers = cluster.project.spec, state.override, cluster.runtime.containers("db1")
     present = str(spec.postgres)
     try:
-        service = without_override.service(lines, cluster.project.state)
+        service = without_override.service(lines, cluster.project.dot_haop)
         image = service.get("image") or f"{lines.project.name}-{lines.service}"
         if "build" not in service:
             pull_missing(containers, image, progress.step, service.get("platform"))
         elif _variables(containers, image).get("PG_MAJOR") != present:
             with (
                 progress.step(f"build {lines.service}"),
-                without_override.user_project(lines, cluster.project.state) as own,
+                without_override.user_project(lines, cluster.project.dot_haop) as own,
             ):
                 compose_project.build(own, lines.service)
     except CommandFailed as error:

@@ -16,7 +16,7 @@ from haop.system.tolerance import tolerated
 
 
 class AdoptionFeature(Feature):
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
+    def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
         adopted_volume.replace_lost(cluster, progress)
         if not cluster.project.spec.application.service:
             return cluster

@@ -17,7 +17,7 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.database_image import declared
 from haop.application.override import Override
 from haop.cluster import Cluster, adopted_volume
-from haop.docker.containers import GUEST
+from haop.docker.containers import ADOPTED_SERVICE_OF
 from haop.docker.registry import tag_of
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
@@ -144,7 +144,7 @@ def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 
 def _outdated_clients(cluster: Cluster) -> Iterator[Finding]:
     if clients_version(cluster) < cluster.project.spec.postgres:
-        service = cluster.project.spec.sidecars[PrimaryEndpoint.name].guest_of
+        service = cluster.project.spec.sidecars[PrimaryEndpoint.name].adopted_service
         yield Finding(
             code="clients-outdated",
             severity=Severity.WARNING,
@@ -160,7 +160,7 @@ def _major(container: Mapping[str, Any]) -> str | None:
 def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
     file, service = Path(lines.file).name, lines.service
     missing = "" if override_file.is_written(lines) else f"haop's lines are missing in {file}"
-    if container and GUEST not in container["Labels"]:
+    if container and ADOPTED_SERVICE_OF not in container["Labels"]:
         started = f"{service} was started from the image {container['Image']}, and does not lead to the cluster"
         if missing:
             advice = "write them again"

@@ -66,7 +66,7 @@ def _write_record(cluster: Cluster, lines: Override) -> None:
     """As if the service had been adopted with the cluster's present version and volume."""
     project, spec = cluster.project, cluster.project.spec
     node, volume = next(iter(spec.application.volumes.items()))
-    service = without_override.service(lines, project.state)
+    service = without_override.service(lines, project.dot_haop)
     if not (
         place := destination.data_volume_of(cluster.runtime.containers(node), node_image(spec), service, spec.postgres)
     ):

@@ -23,7 +23,7 @@ from haop.errors import ConnectionFailed, HaopError
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
-from haop.operations.apply import saved
+from haop.operations.apply import save_edits
 from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
 from haop.project import ENV, Edit, env_file, retired_passwords
@@ -52,7 +52,7 @@ def of_stack(cluster: Cluster) -> list[str]:
             variables += [("", _read(each["file"])) for each in found.get("secrets", {}).values() if "file" in each]
     # A weak password may be such a word, too, as in DB_TYPE=postgres. It could then never be changed.
     spec = cluster.project.spec
-    words = {SUPERUSER, "postgresql", spec.owner, spec.database, spec.sidecars[PrimaryEndpoint.name].guest_of}
+    words = {SUPERUSER, "postgresql", spec.owner, spec.database, spec.sidecars[PrimaryEndpoint.name].adopted_service}
     own = ((name, value) for name, value in variables if value and not name.startswith("HAOP_"))
     return [
         *dict.fromkeys(
@@ -193,6 +193,6 @@ def add_own_superuser(cluster: Cluster, state: AdoptionRecord) -> Cluster:
 
     if not running or not (create(cluster.secrets.postgres_password) or any(map(create, of_stack(cluster)))):
         return cluster
-    cluster = saved(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: own}))))
+    cluster = save_edits(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: own}))))
     record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
     return cluster

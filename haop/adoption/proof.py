@@ -114,7 +114,7 @@ def rehearse(cluster: Cluster, state: AdoptionRecord, client: ClientContainer) -
         running.provide_service(cluster)
         if state.override:
             host = endpoint = _second_endpoint(spec)
-            trial_container.start(state.override, host, cluster.project.state)
+            trial_container.start(state.override, host, cluster.project.dot_haop)
         else:
             runtime.start(services[_ENDPOINT])
             host, endpoint = PRIMARY_NAME, containers.id(_ENDPOINT)

@@ -119,7 +119,9 @@ def _history(cluster: Cluster) -> tuple[int, str]:
     archive = BackupService.of(cluster, running=False)
     cluster.runtime.start(archive.service)
     found = archive.read(nowait=True)
-    return max(highest, found.highest), repository.note(found.history, found.last_segment[0], found.history.writer)
+    return max(highest, found.highest), repository.restore_note(
+        found.history, found.last_segment[0], found.history.writer
+    )
 
 
 def _start(cluster: Cluster, progress: Progress) -> status.Assessment:

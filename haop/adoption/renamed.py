@@ -10,7 +10,7 @@ from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.operations.apply import saved
+from haop.operations.apply import save_edits
 from haop.project import CONFIG, Edit, guard_hold
 from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 from haop.state.core.failover import PAUSE_DOWN
@@ -49,7 +49,7 @@ def apply_rename(
         cluster = cluster.edited(
             Edit(CONFIG, partial(relocation.relocated_config, old=lines.project, new=project, networks=networks))
         )
-        cluster = saved(cluster)  # before the record, which alone knows the former path
+        cluster = save_edits(cluster)  # before the record, which alone knows the former path
         here = relocation.write_names(replace(here, copy=_backup_path(lines, root)), successor or root)
         taken = replace(state.taken, volume=relocation.moved_path(state.taken.volume, old, new))
         is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume

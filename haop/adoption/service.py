@@ -10,7 +10,7 @@ from haop.application import compose_project, database_service, override_file, o
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cluster import Cluster
-from haop.docker.containers import ADOPTED, GUEST
+from haop.docker.containers import ADOPTED, ADOPTED_SERVICE_OF
 from haop.endpoint import adopted_service
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError
@@ -46,7 +46,7 @@ def renew(cluster: Cluster, progress: Progress) -> None:
 
 def _needs_replacement(cluster: Cluster, lines: Override, labels: Mapping[str, str], *, has_new_lines: bool) -> bool:
     spec = cluster.project.spec
-    if GUEST not in labels:  # it was started without the lines; a finding says so
+    if ADOPTED_SERVICE_OF not in labels:  # it was started without the lines; a finding says so
         return False
     if adopted_service.SETTINGS not in labels or labels.get(ADOPTED) != lines.project.name:
         return True

@@ -246,7 +246,7 @@ def _prepare_deletion(cluster: Cluster) -> None:
     """The applied copy may be the last one with the passwords of the backups."""
     project = cluster.project
     applied.restore(project.root, {name: project.text(name).encode() for name in (CONFIG, ENV)})
-    if project.records != project.state and (marker := undone_marker(project)):
+    if project.records != project.dot_haop and (marker := undone_marker(project)):
         with tolerated("an older copy of the folder will not know of the undo", OSError):
             state_file.replace(marker, b"")
 

@@ -42,7 +42,7 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
 
 def undone_marker(project: Project) -> Path | None:
     """What is left of the home after `haop adopt --undo`."""
-    return project.home and project.home.with_suffix(".undone")
+    return project.state_directory and project.state_directory.with_suffix(".undone")
 
 
 def outdated_folder(project: Project) -> Finding | None:

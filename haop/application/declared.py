@@ -15,7 +15,7 @@ from typing import Any, Self
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.application.path_origins import PathOrigins
-from haop.docker.containers import GUEST
+from haop.docker.containers import ADOPTED_SERVICE_OF
 from haop.errors import CommandFailed
 
 PROJECT = "${COMPOSE_PROJECT_NAME}"
@@ -92,7 +92,7 @@ def read(project: ComposeProject, database: str) -> DeclaredProject:
     others = {
         name: {**each, "image": _unmarked(each.get("image") or f"{config['name']}-{name}")}
         for name, each in services.items()
-        if name != database and GUEST not in each.get("labels", {})
+        if name != database and ADOPTED_SERVICE_OF not in each.get("labels", {})
     }
     return DeclaredProject(
         project=_unmarked(config["name"]),

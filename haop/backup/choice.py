@@ -112,7 +112,7 @@ class Choice:
         return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached}{doubt})"
 
 
-def route(repository: Repository, target: Target, now: datetime) -> Route:
+def find_route(repository: Repository, target: Target, now: datetime) -> Route:
     """Find the timeline history that contains the target, and the backups that precede it.
 
     Raises:

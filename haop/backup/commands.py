@@ -207,7 +207,7 @@ def _starting_at(found: Repository, wal: WalRun, number: int) -> WalRun:
     return replace(wal, start=Lsn(number * found.segment_bytes), segments=segments)
 
 
-def keep_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
+def retention_findings(spec: ClusterSpec) -> tuple[Finding, ...]:
     """Return a warning if no backup is pruned because `backup.keep` has the ambiguous unit `m`."""
     archive = spec.sidecars.get(Archive.name)
     if not isinstance(archive, Archive) or not (count := archive.ambiguous_keep):

@@ -92,7 +92,7 @@ class BackupFeature(Feature):
         """Return a warning if `backup.keep` is ambiguous."""
         from haop.backup import commands  # noqa: PLC0415 - see above
 
-        return commands.keep_findings(cluster.project.spec)
+        return commands.retention_findings(cluster.project.spec)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Yield the problems of each repository whose service runs."""
@@ -190,7 +190,7 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
     """Return whether the repository is on the same device as a node's data."""
     spec, runtime = cluster.project.spec, cluster.runtime
     if not spec.hosts:
-        return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.state)
+        return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.dot_haop)
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(service)]
     with suppress(HaopError):  # a stopped container has its own finding
         wanted = {service: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}

@@ -313,7 +313,7 @@ def _best_service(services: Sequence[BackupService], target: Target) -> BackupSe
         with started(service.cluster, service.name):
             found = service.read(nowait=True)
         try:
-            has_target = bool(choice.route(found, target, SYSTEM_CLOCK.now()).backups)
+            has_target = bool(choice.find_route(found, target, SYSTEM_CLOCK.now()).backups)
         except Refused:
             has_target = False
         end, written = found.last_segment
@@ -326,7 +326,7 @@ def note_of_new_cluster(recovery: Recovery) -> str:
     """Return the note for the timeline history file that gives a restored cluster its own writer name."""
     end, _ = recovery.repository.last_segment
     writer = f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}-{secrets.token_hex(2)}"
-    return repository.note(recovery.repository.history, end, writer)
+    return repository.restore_note(recovery.repository.history, end, writer)
 
 
 def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:

@@ -51,7 +51,7 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
                 runtime.start(service)
 
 
-def begin_offsite_line(cluster: Cluster) -> None:
+def begin_offsite_lineage(cluster: Cluster) -> None:
     """Make offsite backups go to a new lineage, so that a restore regards the predecessor's lineage as ended."""
     # Without the mark `haop status` reports a second writer, and a restore asks for the lineage.
     with tolerated("the offsite copy has no new lineage"), started(cluster, Archive.name):

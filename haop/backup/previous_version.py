@@ -40,7 +40,7 @@ def _has_target(lineage: Lineage, target: Target, now: datetime) -> bool:
     if not ended or not (target.name or (target.time and target.time <= ended)):  # every history has the same LSNs
         return False
     try:
-        choice.route(lineage.repository, target, now)
+        choice.find_route(lineage.repository, target, now)
     except Refused:
         return False
     return True

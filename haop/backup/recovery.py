@@ -54,7 +54,7 @@ class Recovery:
             Refused: no backup can be used for the target.
         """
         self.service, self.repository, self.accept_loss, self._fetch = service, repository, accept_loss, fetch
-        self.route = choice.route(repository, target, SYSTEM_CLOCK.now())
+        self.route = choice.find_route(repository, target, SYSTEM_CLOCK.now())
         self._before = target.before
         self.warnings: list[str] = []
         self._damaged: set[str] = set()
@@ -62,7 +62,9 @@ class Recovery:
         self.choice = self._choose()
 
     @classmethod
-    def of_running(cls, cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Self:
+    def plan_for_running(
+        cls, cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False
+    ) -> Self:
         """Plan a recovery for a running cluster, whose primary may have commits that are not archived yet.
 
         Raises:

@@ -107,7 +107,7 @@ class History:
         return self.timeline_at(Lsn((number + 1) * size - 1))
 
 
-def note(before: History, end: Lsn, writer: str) -> str:
+def restore_note(before: History, end: Lsn, writer: str) -> str:
     """Return the note that a restore writes into its timeline's history file; the script prepends the time.
 
     Args:

@@ -33,7 +33,7 @@ def up_from_backup(
     prune: bool,
 ) -> tuple[Cluster, Assessment]:
     """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster."""
-    cluster = placement.for_up(up_steps.follow_changes(cluster, operator), operator)
+    cluster = placement.for_up(up_steps.adapt_configuration(cluster, operator), operator)
     recovery, origin = from_backup.restore_first_node(cluster, request, operator)
     report(recovery)
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)

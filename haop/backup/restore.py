@@ -7,7 +7,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from haop.backup import repository
-from haop.backup.choice import Target, route
+from haop.backup.choice import Target, find_route
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
@@ -68,7 +68,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
             "up",
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
-    recovery = Recovery.of_running(cluster, target, progress, accept_loss=accept_loss)
+    recovery = Recovery.plan_for_running(cluster, target, progress, accept_loss=accept_loss)
     return Plan(recovery, node_to_restore(recovery.service, primary.name), pairing.follower_of(cluster.project.records))
 
 
@@ -121,7 +121,7 @@ class ClusterRestore:
             highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
             recovery.repository = replace(recovery.repository, highest=highest)
             end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
-            recovery.stage(node, progress, "primary", repository.note(before, end, before.writer))
+            recovery.stage(node, progress, "primary", repository.restore_note(before, end, before.writer))
             outcome.detail = recovery.choice.summary
             with guard_hold.hold_until_primary(cluster.project):
                 primary = observe_after_stall(cluster.engine.observe).primary
@@ -214,7 +214,7 @@ def plan_seed(cluster: Cluster) -> str:
     """
     if cluster.project.spec.hosts:
         raise Refused(limits.SEED.reason, hint=limits.SEED.instead)
-    newest = route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
+    newest = find_route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
     return f"the copy is that of backup {newest.id}, and the primary sends only what is newer"
 
 
@@ -226,7 +226,7 @@ def seed_standby(cluster: Cluster, node: str, progress: Progress) -> list[str]:
     with connected(primary.endpoint, cluster.accounts.admin) as link:
         replication.write_token(link, "rebuild")
     try:
-        recovery = Recovery.of_running(cluster, Target(), progress)
+        recovery = Recovery.plan_for_running(cluster, Target(), progress)
         with progress.step(f"copy backup {recovery.choice.backup.id} to {node}") as say:
             for _ in recovery.run(say, "standby", node=node):
                 pass

@@ -49,7 +49,7 @@ def open_cluster(
     Raises:
         Refused: another haop command, or the guard, is changing the cluster.
     """
-    from haop.cli.copies import require_own_folder, warn_of_copy
+    from haop.cli.copied_folder import require_project_folder, warn_of_copy
     from haop.cluster import Cluster, command_lock
     from haop.project import migration
 
@@ -58,7 +58,7 @@ def open_cluster(
     _warn_of_broken_folder(wanted.project)
     _require_allowed(ctx, wanted.project, changing)
     cluster = Cluster.of(wanted.project)
-    own_folder = require_own_folder(cluster, _command(ctx), ctx.params)
+    own_folder = require_project_folder(cluster, _command(ctx), ctx.params)
     warn_of_copy(cluster.project, _command(ctx))
     if _command(ctx) in _STEER_THE_GUARD:
         migration.run(cluster.project)
@@ -222,17 +222,20 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
         hint = "run it on the machine that takes the writes; to take them here: haop promote"
         unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun
         raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
-    if project.is_home_foreign:
+    if project.is_state_directory_foreign:
         raise Refused(
-            f"the cluster's records in {project.home} belong to another user", hint="take them over: haop join"
+            f"the cluster's records in {project.state_directory} belong to another user",
+            hint="take them over: haop join",
         )
     # `up` and `render` find out whether the cluster can have a state directory.
-    if project.is_home_closed and (changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD):
+    if project.is_state_directory_closed and (
+        changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD
+    ):
         from haop.docker import engine
 
         engine.connect().close()  # the usual cause is that this user may not use Docker
         raise Refused(
-            f"you may not enter {project.home}, which has the cluster's records",
+            f"you may not enter {project.state_directory}, which has the cluster's records",
             hint="join the group of Docker's socket, and log in again: sudo usermod -aG docker $USER",
         )
 

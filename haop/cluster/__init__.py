@@ -148,7 +148,7 @@ class Cluster:
         if self.project.spec.application.hosts_endpoint:
             from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-            common |= rendering.guest()
+            common |= rendering.adopted_service_files()
         return {**common, **runtime_files}
 
     def _common(self) -> Mapping[str, str]:

@@ -41,7 +41,7 @@ class _Locks:
         self.opened.enter_context(locks.held(self.project, self.command))
         try:
             if self.holds_guard:
-                if self.project.records == self.project.state:
+                if self.project.records == self.project.dot_haop:
                     migration.gather(self.project)  # removes the links to the home on a lost machine
                 self.opened.enter_context(guard_hold.hold_until_primary(self.project))
             else:

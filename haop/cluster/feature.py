@@ -41,7 +41,7 @@ class Feature:
         """
         return placement
 
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
+    def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
         """Return the cluster with the configuration edits that outside changes require, before `haop up`."""
         return cluster
 

@@ -4,9 +4,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from haop.model.config.spec import ClusterSpec
+from haop.model.docker_resource import DockerResource, Kind, describe
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
-from haop.model.part import Kind, Part, named
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 
@@ -15,7 +15,10 @@ _GUARD = "guard"
 
 
 def explained(
-    spec: ClusterSpec, status: ClusterStatus, findings: Sequence[Finding], missing: Mapping[str, Collection[Part]]
+    spec: ClusterSpec,
+    status: ClusterStatus,
+    findings: Sequence[Finding],
+    missing: Mapping[str, Collection[DockerResource]],
 ) -> Sequence[Finding]:
     """Return the findings, with the missing Docker resources named in the worst finding that they have caused.
 
@@ -26,7 +29,7 @@ def explained(
     if not missing:
         return findings
     resources = {resource for each in missing.values() for resource in each}
-    cause = f"{named(resources)} {'are' if len(resources) > 1 else 'is'} missing"
+    cause = f"{describe(resources)} {'are' if len(resources) > 1 else 'is'} missing"
     effects = [each for each in findings if _is_effect(spec, each, missing)]
     if not effects:
         return [_note(cause, resources), *findings]
@@ -36,7 +39,7 @@ def explained(
     return [replace(first, message=f"{first.message}; {cause}"), *rest, *others]
 
 
-def _is_effect(spec: ClusterSpec, finding: Finding, missing: Mapping[str, Collection[Part]]) -> bool:
+def _is_effect(spec: ClusterSpec, finding: Finding, missing: Mapping[str, Collection[DockerResource]]) -> bool:
     if finding.code == "no-primary":
         return any(node.name in missing for node in spec.nodes)
     if finding.code == "etcd-silent":
@@ -46,7 +49,9 @@ def _is_effect(spec: ClusterSpec, finding: Finding, missing: Mapping[str, Collec
     return finding.code in _OF_A_SERVICE and finding.node in missing
 
 
-def _hint(spec: ClusterSpec, status: ClusterStatus, effect: Finding, resources: Collection[Part]) -> str | None:
+def _hint(
+    spec: ClusterSpec, status: ClusterStatus, effect: Finding, resources: Collection[DockerResource]
+) -> str | None:
     if not effect.hint:  # another cause must be removed first
         return None
     if effect.code == "no-primary" and _only_standbys_have_data(status):
@@ -64,7 +69,7 @@ def _only_standbys_have_data(status: ClusterStatus) -> bool:
     return 0 < len(status.standbys) == len(with_data)
 
 
-def _note(cause: str, resources: Collection[Part]) -> Finding:
+def _note(cause: str, resources: Collection[DockerResource]) -> Finding:
     note = Finding(code="part-missing", severity=Severity.INFO, message=cause, hint=only_up("create what is missing"))
     if all(resource.kind is Kind.CONTAINER for resource in resources):
         # Every prune removes a container that has done its work. A hint would change the exit code of --strict.

@@ -37,7 +37,7 @@ def _without_resting(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[
     A server on fenced data remains a problem.
     """
     spec = cluster.project.spec
-    if pairing.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.SUPERSEDED}:
+    if pairing.stage_of(cluster.project.records) in {Stage.YIELDED, Stage.DEMOTED}:
         resting = {*(node.name for node in spec.nodes), *spec.as_follower().resting, *spec.application.sidecars}
     elif spec.follows:
         resting = set(spec.application.sidecars)

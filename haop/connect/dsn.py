@@ -73,11 +73,11 @@ def through_endpoint(
         Refused: the cluster has no endpoint that is reachable from there.
     """
     # Over hosts only the application's own network has it.
-    is_guest = network and bool(cluster.project.spec.application.hosts_endpoint)
-    direct = target(cluster, read=read, network=network and not is_guest, show_password=show_password, of=of)
+    is_adopted = network and bool(cluster.project.spec.application.hosts_endpoint)
+    direct = target(cluster, read=read, network=network and not is_adopted, show_password=show_password, of=of)
     return replace(
         direct,
-        ca=_MOUNTED_CA if is_guest else direct.ca,
+        ca=_MOUNTED_CA if is_adopted else direct.ca,
         hosts=(config.address(cluster.project.spec, read=read, network=network),),
         route="endpoint",
         connect_seconds=config.WAIT_SECONDS + CONNECT_SECONDS,

@@ -30,7 +30,7 @@ _EXIT_SECONDS = 5.0
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 _FOLDER = "com.docker.compose.project.working_dir"
 IDENTITY = "io.haop.id"
-GUEST, ADOPTED = "io.haop.guest", "io.haop.adopted"  # see templates/endpoint/
+ADOPTED_SERVICE_OF, ADOPTED = "io.haop.guest", "io.haop.adopted"  # see templates/endpoint/
 # Docker's states of a container that is being removed, or could not be removed.
 _REMOVAL_STATES = {"removing", "dead"}
 _REMOVAL_SECONDS = 30.0
@@ -45,7 +45,7 @@ class Containers:
         identity: str | None,
         adopted: Mapping[str, str] = MappingProxyType({}),
         *,
-        guests: Collection[str] = (),
+        adopted_services: Collection[str] = (),
         clock: Clock = SYSTEM_CLOCK,
         connect: Callable[[], docker.APIClient] = connect,
         address: Callable[[], str | None] = lambda: None,
@@ -53,7 +53,7 @@ class Containers:
         self._connect = connect
         self._address = address
         self.adopted = adopted  # service to an adopted volume, which does not have this cluster's label
-        self._adopted_services = guests  # services whose containers belong to another Compose project
+        self._adopted_services = adopted_services  # services whose containers belong to another Compose project
         self.project = project
         self.identity = identity  # None: do not check which cluster a container belongs to
         self.clock = clock
@@ -162,7 +162,7 @@ class Containers:
     def _find(self, service: str) -> str | None:
         # Without one-off containers: `docker compose run db1 ...`.
         is_adopted, not_oneoff = service in self._adopted_services, "com.docker.compose.oneoff=False"
-        label = f"{GUEST if is_adopted else _PROJECT}={self.project}"
+        label = f"{ADOPTED_SERVICE_OF if is_adopted else _PROJECT}={self.project}"
         listed = self.client.containers(all=True, filters={"label": [label, not_oneoff]})
         if is_adopted:
             own = [each for each in listed if each["Labels"].get(ADOPTED) == each["Labels"].get(_PROJECT)]

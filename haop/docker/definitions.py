@@ -15,7 +15,7 @@ from haop.system.waiting import wait_until
 _CREATION_SECONDS = 10.0
 
 
-def of(containers: Containers, container: Mapping[str, Any]) -> dict[str, Any]:
+def from_inspection(containers: Containers, container: Mapping[str, Any]) -> dict[str, Any]:
     """Return the part of a result of `docker inspect` from which `create` can create the container again."""
     own = {container["Id"][:12]}
     mounted = [mount["Name"] for mount in container["Mounts"] if mount["Type"] == "volume"]

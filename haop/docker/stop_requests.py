@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 
-from haop.docker.containers import ADOPTED, GUEST
+from haop.docker.containers import ADOPTED, ADOPTED_SERVICE_OF
 from haop.docker.engine import connect, translate_errors
 from haop.docker.exits import close_when
 from haop.model.service import Request
@@ -38,7 +38,10 @@ def adopted_service_requests(cluster: str, until: threading.Event) -> Iterator[t
 
     The first item is always a start, although there may have been none.
     """
-    filters = {"label": [f"{GUEST}={cluster}", "com.docker.compose.oneoff=False"], "event": ["kill", "start"]}
+    filters = {
+        "label": [f"{ADOPTED_SERVICE_OF}={cluster}", "com.docker.compose.oneoff=False"],
+        "event": ["kill", "start"],
+    }
     with closing(connect()) as client, translate_errors("read Docker's events"):
         stream = client.events(decode=True, filters=filters)
         threading.Thread(target=close_when, args=(stream, until), daemon=True).start()

@@ -13,7 +13,7 @@ _START_SECONDS = 5.0
 _opened: dict[str, Path] = {}
 
 
-def reach(containers: Containers, volume: str, image: str) -> Path:
+def open_volume(containers: Containers, volume: str, image: str) -> Path:
     """Return a path to a volume's files that is valid while this process runs; their owners and modes apply.
 
     If the user may not enter Docker's folder, a container of that user mounts the volume. The mount is opened through

@@ -123,7 +123,7 @@ def _as_server_user(project: Project, read: Callable[[], Iterator[T]]) -> tuple[
 
 def _exposed(project: Project, patterns: Iterable[str]) -> Iterator[tuple[str, int]]:
     for pattern in patterns:
-        for path in sorted(project.state.glob(pattern)):
+        for path in sorted(project.dot_haop.glob(pattern)):
             try:
                 status = path.lstat()
             except OSError:
@@ -135,7 +135,7 @@ def _exposed(project: Project, patterns: Iterable[str]) -> Iterator[tuple[str, i
 
 def _writable(project: Project) -> Iterator[tuple[str, int]]:
     """Files that decide what haop runs and that other users can write. Symlinks have no mode of their own."""
-    decisive = (project.root, project.root / CONFIG, project.state, project.stack, *sorted(project.stack.rglob("*")))
+    decisive = (project.root, project.root / CONFIG, project.dot_haop, project.stack, *sorted(project.stack.rglob("*")))
     for path in decisive:
         with suppress(OSError):
             status = path.lstat()
@@ -187,7 +187,7 @@ def _git(project: Project) -> GitFacts | Gap:
     try:
         if not project.repository:
             return GitFacts()
-        state = next((p.name for p in sorted(project.state.glob("*")) if p.is_file()), EVENTS.name)
+        state = next((p.name for p in sorted(project.dot_haop.glob("*")) if p.is_file()), EVENTS.name)
         files = ("--", ENV, f"{DOT_HAOP}/{state}")
         tracked = _files(project.root, "--cached", *files)
         return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))

@@ -107,7 +107,7 @@ def _over_hosts(cluster: Cluster, target: str, *, loses_host: bool) -> Route | N
     with tolerated("the drill cannot use the endpoint"):
         if not endpoint.place:
             return Route(*(ssh.local_end(spec.hosts.host(machine), Endpoint(LOOPBACK, n)) for n in spec.endpoint.ports))
-        address = Endpoint(cluster.runtime.guests.address(machine), INNER_PORT)
+        address = Endpoint(cluster.runtime.adopted_endpoints.address(machine), INNER_PORT)
         host = next((each for each in spec.hosts.machines if each.name == machine), None)
         return Route(local) if _is_reachable(local := ssh.local_end(host, address) if host else address) else None
     return None

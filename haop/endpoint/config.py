@@ -76,7 +76,7 @@ class PrimaryEndpoint(Sidecar):
         return cls(settings=settings, port=settings.port)
 
     @property
-    def guest_of(self) -> str | None:
+    def adopted_service(self) -> str | None:
         return self.settings.guest
 
     def service(self, context: SidecarContext) -> Service:
@@ -88,11 +88,11 @@ class PrimaryEndpoint(Sidecar):
         )
         secrets = {"nodes": "".join(nodes), "password": f"{context.secrets['MONITOR_PASSWORD']}\n"}
         secrets |= {"ca.crt": context.authority} if context.authority else {}
-        if self.guest_of:
+        if self.adopted_service:
             secrets["passfile"] = _passfile(context)
             secrets["stop_with_stack"] = "yes\n" if self.settings.stop_with_stack else ""
         secrets |= _secrets_over_hosts(context)
-        has_own_network = context.own_network or bool(self.guest_of)
+        has_own_network = context.own_network or bool(self.adopted_service)
         dockerfile = shipped("compose") / "endpoint" / "Dockerfile"
         bind_addresses = (LOOPBACK, self.settings.listen) if self.settings.listen != EVERY_ADDRESS else (EVERY_ADDRESS,)
         environment = {
@@ -109,7 +109,7 @@ class PrimaryEndpoint(Sidecar):
             "HAOP_SCRIPT": built("endpoint", *sources(*_SOURCES)),
             **_environment_over_hosts(context),
         }
-        if self.guest_of:
+        if self.adopted_service:
             secrets["settings"] = adopted_service.settings(environment)
         return Service(
             name=self.name,
@@ -123,7 +123,7 @@ class PrimaryEndpoint(Sidecar):
             reaps=True,
             relays=True,
             stop_signal="SIGINT",
-            is_guest=bool(self.guest_of),
+            is_adopted=bool(self.adopted_service),
             address=self.settings.listen,
             port=self.port,
             listens_on=INNER_PORT,
@@ -148,7 +148,7 @@ class ReplicaEndpoint(PrimaryEndpoint):
         return cls(settings=settings, port=settings.replica_port)
 
     @property
-    def guest_of(self) -> None:
+    def adopted_service(self) -> None:
         """The adopted service that this endpoint runs as: None, since only the primary's endpoint is one."""
 
 
@@ -168,7 +168,7 @@ class HostEndpoint(PrimaryEndpoint):
         return None if endpoint.service else cls.of(endpoint)
 
     @property
-    def guest_of(self) -> None:
+    def adopted_service(self) -> None:
         """The adopted service that this endpoint runs as: None, since it is in its host's own network."""
 
     def on(self, host: str) -> Self:

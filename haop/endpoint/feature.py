@@ -62,7 +62,7 @@ class EndpointFeature(Feature):
         running.provide_service(cluster, only_here=True)
         network.join(cluster)
 
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
+    def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
         network.reclaim(cluster)
         return cluster
 
@@ -104,7 +104,7 @@ class EndpointFeature(Feature):
                         address=Endpoint(LOOPBACK, endpoint.port), failure=replace(failure, node=each), inside=each
                     )
             if spec.application.hosts_endpoint:
-                for containers in cluster.runtime.guests.running().values():
+                for containers in cluster.runtime.adopted_endpoints.running().values():
                     yield Route(address=Endpoint(LOOPBACK, 0), failure=failure, inside=name, engine=containers)
         elif spec.deployment.in_containers and (
             spec.application.shares_machine or not endpoint.port or endpoint.listen != LOOPBACK

@@ -93,7 +93,7 @@ def remove(cluster: Cluster) -> None:
     if was_started_here(cluster):
         from haop.docker import helpers
 
-        helpers.remove_labelled(cluster.runtime.guests.local, f"{_PROJECT}={_project(cluster.project.spec)}")
+        helpers.remove_labelled(cluster.runtime.adopted_endpoints.local, f"{_PROJECT}={_project(cluster.project.spec)}")
         NETWORK_STACK.remove(cluster.project)
 
 
@@ -150,7 +150,7 @@ def _remove_predecessor(cluster: Cluster) -> None:
     """
     from haop.docker import helpers
 
-    docker = cluster.runtime.guests.local
+    docker = cluster.runtime.adopted_endpoints.local
     for labels in _containers(docker, f"{_NETWORK}={_network(cluster)}"):
         if labels[_PROJECT] != _project(cluster.project.spec):
             helpers.remove_labelled(docker, f"{_PROJECT}={labels[_PROJECT]}")
@@ -184,7 +184,7 @@ def _compose(cluster: Cluster, *arguments: str) -> None:
 
     endpoint = cluster.project.spec.endpoint
     assert endpoint
-    helpers.ensure_network(cluster.runtime.guests.local, str(endpoint.network))
+    helpers.ensure_network(cluster.runtime.adopted_endpoints.local, str(endpoint.network))
     NETWORK_STACK.write(cluster.project, json.dumps(_document(cluster, endpoint), indent=1).replace("$", "$$"))
     Compose(NETWORK_STACK.path(cluster.project), applied.env_path(cluster.project)).run(
         *arguments, report=lambda _line: None

@@ -32,7 +32,7 @@ def run(cluster: Cluster, address: Endpoint, start: Callable[[str], None], progr
     """
     from haop.docker import temporary  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    containers, name = cluster.runtime.guests.local, f"{cluster.project.spec.name}-move-rehearsal"
+    containers, name = cluster.runtime.adopted_endpoints.local, f"{cluster.project.spec.name}-move-rehearsal"
     modes = ["verify-full"]
     if not cluster.project.spec.require_tls:
         modes.append("disable")

@@ -35,14 +35,14 @@ def find(cluster: Cluster, *, for_reads: bool = False) -> list[Running]:
         names.append(ReplicaEndpoint.name)
     found = [Running(name, partial(_run_script, cluster, name)) for name in names if _takes_commands(cluster, name)]
     if endpoint := spec.application.hosts_endpoint:
-        scripts = cluster.runtime.guests.scripts(cluster.sidecar(endpoint.name))
+        scripts = cluster.runtime.adopted_endpoints.scripts(cluster.sidecar(endpoint.name))
         found += [Running(endpoint.name, run, machine) for machine, run in scripts.items()]
     return found
 
 
 def machines_with_stopped_service(cluster: Cluster) -> list[str]:
     """Return the machines of a cluster over hosts on which the adopted service exists, and does not run."""
-    return [machine for machine, is_running in cluster.runtime.guests.states().items() if not is_running]
+    return [machine for machine, is_running in cluster.runtime.adopted_endpoints.states().items() if not is_running]
 
 
 def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
@@ -52,7 +52,7 @@ def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
     """
     application = cluster.project.spec.application
     if endpoint := application.hosts_endpoint:
-        cluster.runtime.guests.provide(cluster.sidecar(endpoint.name), only_here=only_here)
+        cluster.runtime.adopted_endpoints.provide(cluster.sidecar(endpoint.name), only_here=only_here)
     for name in application.sidecars:
         from haop.docker import haproxy_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
@@ -66,7 +66,7 @@ def has_service_files(cluster: Cluster) -> bool:
     from haop.docker import haproxy_volume  # noqa: PLC0415 - see above
 
     spec, runtime = cluster.project.spec, cluster.runtime
-    containers = runtime.guests.local if spec.hosts else runtime.containers(PrimaryEndpoint.name)
+    containers = runtime.adopted_endpoints.local if spec.hosts else runtime.containers(PrimaryEndpoint.name)
     return haproxy_volume.is_filled(containers, spec.application.endpoint_volume)
 
 

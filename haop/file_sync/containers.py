@@ -12,7 +12,7 @@ from dataclasses import asdict, replace
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.docker import file_workers, volumes
-from haop.docker.containers import GUEST, IDENTITY, Containers
+from haop.docker.containers import ADOPTED_SERVICE_OF, IDENTITY, Containers
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, sync_status, synced_mounts
 from haop.file_sync.protocol import LAST, STORE, TASK, SyncTask
@@ -169,7 +169,7 @@ def _writers(project: Project, docker: Containers, task: SyncTask) -> list[str]:
     adoption = AdoptionRecord.read(project.root)
     stack = adoption.override.project.name if adoption and adoption.override else ""
     found = (each for place in task.places for each in volumes.writers(docker.client, place.location))
-    own = (each for each in found if each["Labels"].get(_PROJECT) == stack and GUEST not in each["Labels"])
+    own = (each for each in found if each["Labels"].get(_PROJECT) == stack and ADOPTED_SERVICE_OF not in each["Labels"])
     return sorted({each["Names"][0].lstrip("/") for each in own})
 
 

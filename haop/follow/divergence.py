@@ -24,7 +24,7 @@ def successor(project: Project) -> Position | None:
 def has_data(cluster: Cluster) -> bool:
     """Whether the first node has any. A new follower may have its adopted folder, but no container to look into it."""
     project = cluster.project
-    was_applied = project.records == project.home
+    was_applied = project.records == project.state_directory
     return was_applied and cluster.engine.role_on_disk(project.spec.nodes[0].name) is not None
 
 

@@ -35,7 +35,7 @@ _PAIR = Hint("remove the table, then: haop up; haop follow on the other machine 
 class FollowFeature(Feature):
     on_follower = True
 
-    def follow_changes(self, cluster: Cluster, progress: Progress) -> Cluster:
+    def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
         """Remove what is left of a relation that `haop follow --stop` has ended, on either machine."""
         own = pairing.read(cluster.project.records)
         if not (own and own.stage is Stage.SOURCE and own.is_ended):
@@ -81,7 +81,7 @@ class FollowFeature(Feature):
         if task is Task.ARCHIVE and replaced.by == "promote" and "offsite" in cluster.project.spec.sidecars:
             from haop.backup import post_restore
 
-            post_restore.begin_offsite_line(cluster)
+            post_restore.begin_offsite_lineage(cluster)
         return ()
 
     def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:

@@ -100,7 +100,7 @@ def has_files(folder: Path) -> bool:
 
 
 def _with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
-    sidecars = [each for each in spec.sidecars.values() if each.port and not each.guest_of]
+    sidecars = [each for each in spec.sidecars.values() if each.port and not each.adopted_service]
     wanted = [*(node.port for node in spec.nodes), *(each.port for each in sidecars)]
     chosen: dict[int, int] = {}
     for port in wanted:

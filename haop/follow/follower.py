@@ -61,7 +61,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
         with progress.step(f"clone the source to {name}" if is_clone else f"start {name}"):
             engine_of(cluster).start_follower(lambda: [*cloning(project)], rebuild=rebuild)
         for service in (each for each in cluster.services().values() if each.name != name):
-            if not (service.supervises or service.is_guest):
+            if not (service.supervises or service.is_adopted):
                 cluster.runtime.start(service)
         for feature in features(of_follower=True):
             feature.beside_after_up(cluster)

@@ -15,7 +15,7 @@ from haop.model.authentication import ADMIN, ADMIN_KEY, passfile_line
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
-from haop.operations.apply import saved
+from haop.operations.apply import save_edits
 from haop.postgres import roles
 from haop.postgres.connection import BoundedConnection
 from haop.project import ENV, Edit, env_file, retired_passwords
@@ -118,4 +118,4 @@ def _unknown(
 def _with_new_passwords(cluster: Cluster, keys: Sequence[str]) -> Cluster:
     changes = {key: secrets.token_hex(24) for key in keys}
     _LOG.warning("not all of haop's last passwords had arrived here; new in %s: %s", ENV, ", ".join(keys))
-    return saved(cluster.edited(Edit(ENV, partial(env_file.with_values, changes=changes))))
+    return save_edits(cluster.edited(Edit(ENV, partial(env_file.with_values, changes=changes))))

@@ -46,7 +46,7 @@ def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnA
     own = _pairing(project.load(root))
     if not own or own.stage.claims_writes:
         raise Refused("this cluster takes the writes" + (f"; {own.peer} is its follower" if own else ""), hint=hint)
-    if own.url and (own.stage is Stage.FOLLOWER or (changes_files and own.stage is Stage.SUPERSEDED)):
+    if own.url and (own.stage is Stage.FOLLOWER or (changes_files and own.stage is Stage.DEMOTED)):
         return own.url
     if own.stage is Stage.YIELDED or own.is_ended or port:
         hint = "haop status" if own.stage is Stage.YIELDED else f"name it: haop follow ssh://USER@{own.peer}/FOLDER"
@@ -121,7 +121,7 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
         hint = f"clone it, with its image: haop follow ssh://USER@{own.peer}/FOLDER"
         raise Refused(f"{own.peer} has another database than this machine", hint=hint)
     stops_application = _stops_application(plan)
-    if own.stage is Stage.SUPERSEDED or stops_application:
+    if own.stage is Stage.DEMOTED or stops_application:
         _keep_divergence(cluster, operator)
         operator.tell(lines(plan))
         operator.confirm(f"Follow {own.peer}?")
@@ -147,7 +147,7 @@ def _stops_application(plan: setup.Plan | TurnAround) -> bool:
     found = project.load(root)
     if isinstance(plan, TurnAround) and not synced_mounts.active(found):
         return False
-    return own.stage is Stage.SUPERSEDED or bool(stopping.running_services(found))
+    return own.stage is Stage.DEMOTED or bool(stopping.running_services(found))
 
 
 def _stop_application(cluster: Cluster, operator: Operator) -> None:

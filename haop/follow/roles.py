@@ -13,7 +13,7 @@ def after_contact(own: Pairing, theirs: Report) -> Pairing:
         if own.stage is Stage.YIELDED and theirs.is_lossless:
             own = replace(own, stage=Stage.FOLLOWER)
         elif own.stage.claims_writes or own.stage is Stage.YIELDED:
-            own = replace(own, stage=Stage.SUPERSEDED, divergence=None)
+            own = replace(own, stage=Stage.DEMOTED, divergence=None)
         own = replace(own, term=theirs.term, is_lossless=False, awaits_divergence=False)
     return replace(own, is_ended=True, peer_certificate="") if theirs.is_ended else own
 

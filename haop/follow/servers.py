@@ -58,7 +58,7 @@ class Servers:
         with self._lock:
             asked = names[:1] if own.stage.has_one_node else () if own.stage is Stage.YIELDED else names
             nodes = [*filter(None, self._pool.map(lambda name: self._ask(name, logins), asked))]
-            if own.stage is Stage.SUPERSEDED:
+            if own.stage is Stage.DEMOTED:
                 for node in nodes:
                     with self._session(node.name) as session:
                         session.execute(_SHUT_DOWN)

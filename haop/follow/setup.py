@@ -229,7 +229,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
     """
     if stamp(root) == offer.stamp:
         raise Refused(f"{root} is the source's own folder", hint="run haop follow on the second machine, in a copy")
-    if not (root / CONFIG).exists() and identity.folder_of(records_of(root)) != root:
+    if not (root / CONFIG).exists() and identity.project_folder_of(records_of(root)) != root:
         if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / DOT_HAOP).is_dir()]:
             raise Refused(f"{root} already has a {taken[0]}", hint="name another folder; haop does not overwrite it")
         return True
@@ -244,7 +244,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
     with tolerated(f"the cluster in {root} could not be examined", HaopError, ValueError):
         name = files.specification((root / CONFIG).read_text(encoding="utf-8")).name
         one_shot = Containers(name, None).inspect(bundle.APPLY)
-        is_elsewhere = one_shot and preflight.origin_of(one_shot) != str(root)
+        is_elsewhere = one_shot and preflight.project_folder_of(one_shot) != str(root)
         if (
             name == spec.name
             and (is_elsewhere or name not in applied_volume.clusters())
@@ -304,7 +304,7 @@ def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     if offer.follower and offer.follower_certificate != own:
         risk = "; it is not fenced yet: erase it, or it takes writes when it starts" if offer.awaits_divergence else ""
         yield f"its other machine, {offer.follower}, will no longer be admitted{risk}"
-    if pairing.stage_of(records_of(place.root)) is Stage.SUPERSEDED and not is_clone:
+    if pairing.stage_of(records_of(place.root)) is Stage.DEMOTED and not is_clone:
         yield "commits that only this machine has are discarded; their WAL is kept"
     yield f"open port {place.source.port} there and {link and link.port} here; each admits only the other machine"
     if chosen.is_new and link and link.port != place.source.port:

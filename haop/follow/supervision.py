@@ -52,7 +52,7 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
         listener.settimeout(_PAUSE_SECONDS)
         while not until.is_set() and (own := pairing.read(project.records)):
             if own != kept:
-                pairing.keep(project.records)
+                pairing.copy_to_mirror(project.records)
                 kept = own
             if own != settled and _settle(cluster, own):
                 settled = own
@@ -98,7 +98,7 @@ def complete_demotion(cluster: Cluster, progress: Progress) -> Divergence | None
         Refused: the other machine has not reported its primary, without which that cannot be found.
     """
     project, own = cluster.project, pairing.read(cluster.project.records)
-    if not own or own.stage is not Stage.SUPERSEDED:
+    if not own or own.stage is not Stage.DEMOTED:
         return None
     fence(cluster)
     if own.divergence or own.is_ended:  # then the rewind keeps the WAL
@@ -116,7 +116,7 @@ def _settle(cluster: Cluster, own: Pairing) -> bool:
         if found := divergence.take_report(project, own):
             record(project, "guard returned", f"{own.peer} is fenced; {found.summary} had not arrived here")
         return False
-    if own.stage is Stage.SUPERSEDED:
+    if own.stage is Stage.DEMOTED:
         if fenced := fence(cluster):  # without the lock: no command may delay it
             record(project, "guard superseded", f"{own.peer} was promoted; fenced {', '.join(fenced)}")
         if not own.divergence and not project.spec.follows and (primary := divergence.successor(project)):
@@ -158,7 +158,7 @@ def _serve(cluster: Cluster, lease: Lease, connection: socket.socket) -> None:
 def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mapping[str, Any]:
     project, own = cluster.project, pairing.read(cluster.project.records)
     if request["ask"] == "keep":
-        pairing.keep(project.records)
+        pairing.copy_to_mirror(project.records)
         return {}
     if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")

@@ -22,7 +22,7 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         message = f"this cluster has stopped for a hand-over to {own.peer}, which is not complete"
         hint = f"complete it on {own.peer}: haop promote; or take the writes back here: haop promote"
         yield Unfinished(Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint), _OWN)
-    elif own.stage is Stage.SUPERSEDED:
+    elif own.stage is Stage.DEMOTED:
         message = f"{own.peer} was promoted, and takes the writes; this cluster is fenced"
         message += f"; it has {own.divergence.summary} that {own.peer} lacks" if own.divergence else ""
         hint = f"make this cluster the follower of {own.peer}: haop follow"

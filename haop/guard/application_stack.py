@@ -119,7 +119,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
             guard_hold.pause(project, None, PAUSE_STOPPED)
         STOPPED_WITH_STACK.write(project, at.isoformat())
         with tolerated("after a prune, only haop up can start the nodes"):
-            cluster.runtime.keep_for_start()
+            cluster.runtime.start_placeholders()
         adopted_volume.count_stop(cluster)
         nodes, status = [node.name for node in spec.nodes], cluster.engine.observe()
         possible = [each.name for each in status.primaries] or [*filter(cluster.may_be_primary, nodes)]
@@ -173,7 +173,7 @@ def _start(cluster: Cluster) -> None:
     """Start what was stopped with the adopted service, and connect the nodes to the application's networks."""
     project, runtime = cluster.project, cluster.runtime
     since = stopped_at(project)
-    if not since and runtime.is_kept():  # the record was lost with the state directory
+    if not since and runtime.has_placeholders():  # the record was lost with the state directory
         since = datetime.fromtimestamp(0, UTC)
     if not since:
         if project.spec.compose.networks and not guard_hold.reason(project):
@@ -187,14 +187,14 @@ def _start(cluster: Cluster) -> None:
             adopted_volume.require_own_files(cluster)
             for node in project.spec.nodes:
                 runtime.reconnect(node.name)  # its creation after a prune may have been interrupted
-            services = [each for each in cluster.services().values() if not (each.supervises or each.is_guest)]
+            services = [each for each in cluster.services().values() if not (each.supervises or each.is_adopted)]
             for service in sorted(services, key=lambda each: not _is_primary(cluster, each.name)):
                 found = runtime.state(service.name)
                 if found.state is State.RUNNING or found.fenced:  # the guard repairs a fenced node afterwards
                     continue
                 if _may_run(project, service.name):
                     runtime.start(service)
-            runtime.stop_keeping()
+            runtime.remove_placeholders()
             forget(project)
     except HaopError as error:
         problem = f"the nodes were not started: {error.message}; {error.hint or 'in your folder: haop up'}"

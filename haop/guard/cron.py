@@ -66,7 +66,7 @@ def install(project: Project) -> None:
     )
     command = f"exec {shlex.join(process.argv(project))} >>{shlex.quote(str(process.log(project)))} 2>&1\n"
     private_file.write(BOOT_SCRIPT.path(project), f"{''.join(exports)}umask 077\ncd /\n{command}")
-    mirror.follow(BOOT_SCRIPT.path(project))
+    mirror.copy_or_warn(BOOT_SCRIPT.path(project))
     if not any(_is_ours(project, each) for each in lines):
         _write([*lines, wanted])
     CRON_FOLDER.write(project, bytes(project.root))

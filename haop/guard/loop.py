@@ -118,7 +118,7 @@ class Guard:
             failed_services.restart_until, self._cluster, until, self._problems, but=self._endpoints.names
         )
         run_supervised("failed services", restart, until, self._problems)
-        if self._cluster.project.records == self._cluster.project.home:
+        if self._cluster.project.records == self._cluster.project.state_directory:
             run_supervised("home", partial(self._mirror_state, until), until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
@@ -145,7 +145,7 @@ class Guard:
     def _end(self) -> None:
         if self._is_service:
             guard_exit.announce(self._cluster.project)
-        if copy := mirror.of(self._cluster.project.records):
+        if copy := mirror.containing(self._cluster.project.records):
             copy.catch_up()
 
     def _mirror_state(self, until: threading.Event) -> None:
@@ -160,7 +160,7 @@ class Guard:
         """
         for name in (*self._view.nodes, *self._endpoints.names):
             with suppress(HaopError, OSError):  # other threads report Docker and the disk
-                self._cluster.runtime.remember(name)
+                self._cluster.runtime.store_definition(name)
         trends.sample(self._cluster)
         until.wait(scaled(trends.INTERVAL_SECONDS))
 

@@ -15,7 +15,7 @@ _BEAT = Path("/tmp/beat")  # noqa: S108 - in the container's memory; templates/g
 
 def is_service(project: Project) -> bool:
     """Return whether this guard runs in its container, which has the state directory but no project folder."""
-    return project.root == project.home
+    return project.root == project.state_directory
 
 
 def has_new_owner(project: Project) -> bool:

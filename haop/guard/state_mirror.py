@@ -17,12 +17,12 @@ def keep_until(project: Project, until: threading.Event, *, is_service: bool) ->
     """
     while not until.is_set():
         state_volume.complete_refill(project)
-        if copy := mirror.of(project.records):
+        if copy := mirror.containing(project.records):
             copy.catch_up()
             copy.prune()
         if is_service:
             until.wait(_CHECKS_FOR_A_COPY * _CHECK_SECONDS)
             continue
         for _ in range(_CHECKS_FOR_A_COPY):
-            if not until.wait(_CHECK_SECONDS) and project.is_home_lost:
+            if not until.wait(_CHECK_SECONDS) and project.is_state_directory_lost:
                 state_volume.refill(project)

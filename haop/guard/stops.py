@@ -54,7 +54,7 @@ class Stops:
                 else:
                     self._replaced_at[name] = -math.inf
                     self._requested.pop(name, None)
-                    self._cluster.runtime.remember(name)
+                    self._cluster.runtime.store_definition(name)
                 self._is_deciding = False
                 wake()
         except HaopError:  # other threads report that Docker is away

@@ -540,12 +540,12 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             hint: str = Hint(f"see why it stopped: {log}; start it: haop up", "up")
             if service.state is State.UNKNOWN:
                 hint = SILENT_HOST
-            elif guest := spec.sidecars[name].guest_of:
+            elif guest := spec.sidecars[name].adopted_service:
                 start = f"in your folder, with any -f that you use: docker compose up --detach {guest}"
                 hint = Hint(f"{start}; if that fails: haop adopt {guest}", "adopt")
             hint = start_hint(service.problem, hint)
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
-        elif service.remark and not spec.sidecars[name].guest_of:  # its health check is the application's own
+        elif service.remark and not spec.sidecars[name].adopted_service:  # its health check is the application's own
             yield Finding(
                 code="addon-unhealthy",
                 severity=Severity.WARNING,

@@ -62,7 +62,7 @@ class Service:
     port: int  # on this machine
     listens_on: int  # inside the container
     aliases: tuple[str, ...] = ()  # more names on the applications' network
-    is_guest: bool = False  # another Compose project creates and removes its container
+    is_adopted: bool = False  # another Compose project creates and removes its container
     on_host_network: bool = False  # on Compose: in its machine's network, and in none of the stack's
     # It has Docker's socket, the machine's processes, the nodes' volumes and the cluster's home.
     supervises: bool = False

@@ -26,10 +26,10 @@ from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.hosts import WATCHER, HostSpec, ports_on
 from haop.model.config.spec import ClusterSpec
+from haop.model.docker_resource import DockerResource
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import SILENT_HOST
 from haop.model.hint import only_up
-from haop.model.part import Part
 from haop.model.service import DiskFacts, LogLine, Service, ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.monitoring.config import CLIENT_FILES
@@ -42,7 +42,7 @@ from haop.postgres import log
 from haop.postgres.accounts import Accounts
 from haop.project import Event, Project, Secrets, audit
 from haop.runtimes.compose import logs
-from haop.runtimes.hosts.guests import Guests
+from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.clock import scaled
 from haop.system.waiting import in_background
@@ -52,7 +52,7 @@ _LATE_SECONDS = 30.0  # of a report; with the delay of the alert, less than a mi
 _GUEST_SECONDS = 5.0  # as often as the watchers report
 
 
-class _ReportedGuests(Guests):
+class _ReportedGuests(HostAdoptedEndpoints):
     """The application's services on the hosts; no watcher reports those of other machines."""
 
     def __init__(self, project: Project, reports: Callable[[], Mapping[str, Any]]) -> None:
@@ -116,7 +116,7 @@ class ReportedRuntime(HostsRuntime):
         for name in filter(self._has_report, names):
             yield from log.parse(self._report(name)["read_only_errors"].get(name, ()), name)
 
-    def missing_parts(self) -> Mapping[str, set[Part]]:
+    def missing_resources(self) -> Mapping[str, set[DockerResource]]:
         return {}
 
     def has_newer_secrets(self) -> bool:
@@ -225,7 +225,7 @@ class _HostsSampler(Sampler):
         """
         known = None
         while True:
-            if (states := self._runtime.guests.states()) != known:
+            if (states := self._runtime.adopted_endpoints.states()) != known:
                 known, self._is_outdated = states, True
             time.sleep(scaled(_GUEST_SECONDS))
 

@@ -48,5 +48,5 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
         return
     planned = override_refresh.leading_to(new.project, override)
     HOSTS_OVERRIDE.write(new.project, planned)
-    run = partial(trial_container.start, planned, private=old.project.state, variables=rehearsal.TO_STANDBY)
+    run = partial(trial_container.start, planned, private=old.project.dot_haop, variables=rehearsal.TO_STANDBY)
     rehearsal.run(new, Endpoint(override.service, override.port), run, progress)

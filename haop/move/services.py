@@ -131,7 +131,7 @@ def begin_offsite_lineage(old: Cluster, new: Cluster) -> None:
     """Let the new cluster upload to a new line of the store, so that a restore takes the old cluster's as ended."""
     both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
     if both_upload and _repository(old.project.spec) != _repository(new.project.spec):
-        post_restore.begin_offsite_line(new)
+        post_restore.begin_offsite_lineage(new)
 
 
 def left_behind(project: Project) -> list[str]:
@@ -144,7 +144,7 @@ def stop(cluster: Cluster) -> None:
     spec = cluster.project.spec
     network.remove(cluster)
     sidecars = [
-        name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING and not sidecar.guest_of
+        name for name, sidecar in spec.sidecars.items() if sidecar.name not in _STAYING and not sidecar.adopted_service
     ]
     for name in (*reversed(sidecars), *(f"{TUNNEL}{host}" for host in spec.tunnel_hosts)):
         # A broken host must not keep the other cluster from starting.

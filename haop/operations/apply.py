@@ -56,7 +56,7 @@ def record_applied(cluster: Cluster) -> None:
         cluster.runtime.share_configuration()
 
 
-def saved(cluster: Cluster) -> Cluster:
+def save_edits(cluster: Cluster) -> Cluster:
     """Write haop's pending edits into `haop.toml` and `.env`, and return the cluster without pending edits.
 
     This is for a change that has happened even if nothing is applied.

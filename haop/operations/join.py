@@ -30,7 +30,7 @@ from haop.project import (
 )
 from haop.project.audit import record
 from haop.runtimes.compose import applied_volume
-from haop.runtimes.hosts import guests, shared_files
+from haop.runtimes.hosts import adopted_endpoints, shared_files
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.runtimes.hosts.stack import HostStack
 from haop.system import state_file
@@ -88,7 +88,7 @@ def join(folder: Path, name: str | None = None) -> Joined:
 
 def is_restorable(root: Path) -> bool:
     """Return whether a configuration exists from which `restore_over_hosts` could restore the project folder."""
-    return location.is_project(root) or guests.stored_configuration(name_from(root)) is not None
+    return location.is_project(root) or adopted_endpoints.stored_configuration(name_from(root)) is not None
 
 
 def restore_over_hosts(root: Path, name: str | None = None) -> Joined:
@@ -100,7 +100,9 @@ def restore_over_hosts(root: Path, name: str | None = None) -> Joined:
     if not (root / CONFIG).exists():
         location.require_trusted_place(root)
         is_known = location.is_project(root)
-        config = load(root).config.encode() if is_known else guests.stored_configuration(name or name_from(root))
+        config = (
+            load(root).config.encode() if is_known else adopted_endpoints.stored_configuration(name or name_from(root))
+        )
         assert config, "the caller has checked that"
         state_file.replace(root / CONFIG, config, mode=0o644)
         written = (CONFIG,)
@@ -115,7 +117,7 @@ def _join_moved_application(folder: Path, name: str | None) -> Joined | None:
     Without this, its folder would get the files of the former cluster on this machine.
     """
     root = next(location.named_by_compose_files(folder), folder)
-    if not guests.stored_configuration(name or name_from(root)):
+    if not adopted_endpoints.stored_configuration(name or name_from(root)):
         return None
     if root == folder and name not in {None, name_from(root)} and root.is_dir() and any(root.iterdir()):
         root /= str(name)
@@ -171,11 +173,11 @@ def complete(root: Path, files: applied.Files, name: str) -> Joined:
         if not os.access(root, os.W_OK):
             root.rmdir()
     written = applied.restore(root, files)
-    if (project := load_folder(root)).records == project.state:
+    if (project := load_folder(root)).records == project.dot_haop:
         from haop.runtimes.compose import state_volume  # noqa: PLC0415 - imports Docker's library, which is slow
 
         state_volume.refill(project)
-    if project.is_home_foreign:
+    if project.is_state_directory_foreign:
         applied_volume.take_over(project, node_image(project.spec))
     migration.run(project)
     cluster = Cluster.of(desired_configuration.read(load(root)).project)

@@ -19,7 +19,7 @@ def refill(root: Path) -> None:
     """
     if directory.linked_from(root / DOT_HAOP) and identity.records_of(root) == root / DOT_HAOP:
         with suppress(BadConfiguration):  # the command reports it
-            if (project := loading.load(root)).is_home_lost:
+            if (project := loading.load(root)).is_state_directory_lost:
                 from haop.runtimes.compose import state_volume  # noqa: PLC0415 - imports Docker's library, which is slow
 
                 state_volume.refill(project)
@@ -27,10 +27,11 @@ def refill(root: Path) -> None:
 
 def findings(project: Project) -> Iterator[Finding]:
     """Yield a warning if the cluster's state directory is missing."""
-    if project.is_home_lost:
+    if project.is_state_directory_lost:
         yield Finding(
             code="home-missing",
             severity=Severity.WARNING,
-            message=f"the cluster's home {project.home} is missing: without its records there is no automatic failover",
+            message=f"the cluster's home {project.state_directory} is missing: "
+            "without its records there is no automatic failover",
             hint=only_up("restore it"),
         )

@@ -36,7 +36,7 @@ def restored_on_error(project: Project) -> Iterator[None]:
     except BaseException as error:
         with_other_driver = replace(before, is_cgroupfs=not before.is_cgroupfs)
         is_refused = isinstance(error, Refused) and placement.read(project.records) == with_other_driver
-        if is_refused or (before.no_home and project.records == project.state):
+        if is_refused or (before.no_home and project.records == project.dot_haop):
             with suppress(OSError):
                 PLACEMENT.write(project.records, before)
         raise
@@ -67,7 +67,7 @@ def store(cluster: Cluster, chosen: Placement) -> Cluster:
 
 
 def _best(cluster: Cluster, progress: Progress | None) -> Placement:
-    found = machine.examine(cluster.project)
+    found = machine.best_placement(cluster.project)
     for feature in features():
         found = feature.place(cluster, found, progress)
     return found

@@ -104,8 +104,8 @@ def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False
     """
     project, files = cluster.project, cluster.stack()
     if (project.is_applied or is_urgent) and (names := edited(project, compare(project, files))):
-        state_file.make_folder(project.state)
-        kept = Path(tempfile.mkdtemp(prefix=EDITED_STACK.named("").name, dir=project.state))
+        state_file.make_folder(project.dot_haop)
+        kept = Path(tempfile.mkdtemp(prefix=EDITED_STACK.named("").name, dir=project.dot_haop))
         with progress.step(f"move the edited {summary(names)} from stack/ to {kept.relative_to(project.root)}"):
             for name in names:
                 state_file.replace(kept / name, (project.stack / name).read_bytes())

@@ -16,9 +16,9 @@ from haop.engines import blindness
 from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
 from haop.model import external_files
+from haop.model.docker_resource import DockerResource
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
-from haop.model.part import Part
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.operations import desired_configuration, lost_state_directory
@@ -31,7 +31,7 @@ from haop.system.waiting import in_background
 _LOG = logging.getLogger(__name__)
 
 _Examinations: TypeAlias = Mapping[str, Callable[[], Iterable[Finding]]]
-_Missing: TypeAlias = dict[str, Collection[Part]]
+_Missing: TypeAlias = dict[str, Collection[DockerResource]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         sidecars.update({name: cluster.runtime.state(name) for name in spec.sidecars})
         yield from assess_containers(spec, status, sidecars)
         if whole:
-            missing.update(cluster.runtime.missing_parts())
+            missing.update(cluster.runtime.missing_resources())
 
     of_records: _Examinations = {
         "the home": partial(lost_state_directory.findings, cluster.project),

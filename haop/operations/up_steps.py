@@ -54,7 +54,7 @@ def run(cluster: Cluster, progress: Progress, options: Options) -> status.Assess
 
     If the state directory or the guard's container does not work on this machine, the steps run again without it.
     """
-    cluster = follow_changes(cluster, progress)
+    cluster = adapt_configuration(cluster, progress)
     try:
         with placement.restored_on_error(cluster.project):
             return _Up(placement.for_up(cluster, progress), progress, options).run()
@@ -232,10 +232,10 @@ class _Up:
         return replace(assessment, findings=tuple(dict.fromkeys((*assessment.findings, *warnings))))
 
 
-def follow_changes(cluster: Cluster, progress: Progress) -> Cluster:
+def adapt_configuration(cluster: Cluster, progress: Progress) -> Cluster:
     """Adapt `haop.toml` and `.env` to changes around them, such as the project's path, and return the new cluster."""
     for feature in features():
-        cluster = feature.follow_changes(cluster, progress)
+        cluster = feature.adapt_configuration(cluster, progress)
     return cluster
 
 

@@ -25,7 +25,7 @@ def own_certificate(records: Path) -> str:
 
     state_file.make_folder(folder := LINK_FOLDER.path(records), mode=0o700)
     certificate = certificates.self_signed(folder, LINK_CERTIFICATE.path(records).stem)
-    mirror.follow(folder)
+    mirror.copy_or_warn(folder)
     return certificate
 
 

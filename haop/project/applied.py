@@ -153,7 +153,7 @@ def version(project: Project) -> str | None:
 
 def publish_configuration(project: Project) -> None:
     """Apply the staged configuration of a cluster that has no home."""
-    if project.records == project.state and (files := staged(project)):
+    if project.records == project.dot_haop and (files := staged(project)):
         publish(project.applied.parent, for_guard(files), private=True)
         if project.spec.hosts:
             project_folder.claim(project)
@@ -186,6 +186,6 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
 def delete(project: Project) -> None:
     """Delete the applied copy of a cluster whose data are deleted. Its records go back into `.haop`."""
     project_folder.remember(project, None)
-    if project.records != project.state:
-        directory.delete(project.records, project.state)
-    declarations.delete(project.state, Deleted.WITH_CONFIGURATION)
+    if project.records != project.dot_haop:
+        directory.delete(project.records, project.dot_haop)
+    declarations.delete(project.dot_haop, Deleted.WITH_CONFIGURATION)

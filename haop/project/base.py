@@ -59,7 +59,7 @@ class Project:
 
     root: Path
     spec: ClusterSpec
-    home: Path | None = None  # of a Compose cluster; it exists once the stack has been started
+    state_directory: Path | None = None  # of a Compose cluster; it exists once the stack has been started
     placement: Placement = _DEFAULT_PLACEMENT
     is_applied: bool = False  # the configuration is that of the applied copy, not that of the folder
     uses_folder: bool = True  # the guard does not
@@ -93,39 +93,43 @@ class Project:
         return replace(self, spec=self.spec.whole or self.spec)
 
     @property
-    def state(self) -> Path:
+    def dot_haop(self) -> Path:
         """The folder of haop's own files in the project: secrets, certificates, local data."""
         return self.root / DOT_HAOP
 
     @property
     def records(self) -> Path:
         """The folder of what commands share with the guard: locks, the audit trail, drills, the applied copy."""
-        return identity.records_in(self.root, self.home)
+        return identity.records_in(self.root, self.state_directory)
 
     @property
-    def is_home_closed(self) -> bool:
+    def is_state_directory_closed(self) -> bool:
         """Whether this user may not look for the home, and so would neither see the guard's records nor change them."""
-        homes = directory.ROOT
-        is_needed = self.home is not None and not self.placement.no_home
-        return is_needed and homes.is_dir() and not os.access(homes, os.X_OK, effective_ids=True)
+        state_directories = directory.ROOT
+        is_needed = self.state_directory is not None and not self.placement.no_home
+        return (
+            is_needed and state_directories.is_dir() and not os.access(state_directories, os.X_OK, effective_ids=True)
+        )
 
     @property
-    def is_home_foreign(self) -> bool:
+    def is_state_directory_foreign(self) -> bool:
         """Whether the home belongs to another user, so that this one would not share the guard's locks."""
-        if not (self.home and os.path.isdir(self.home)):  # noqa: PTH112 - it never raises
+        if not (self.state_directory and os.path.isdir(self.state_directory)):  # noqa: PTH112 - it never raises
             return False
-        if self.records == self.state and os.access(self.home, os.X_OK, effective_ids=True):
+        if self.records == self.dot_haop and os.access(self.state_directory, os.X_OK, effective_ids=True):
             return False  # it is lost, and Docker has created the folder for a mount
-        return not os.access(self.home, os.W_OK, effective_ids=True)
+        return not os.access(self.state_directory, os.W_OK, effective_ids=True)
 
     @property
-    def is_home_lost(self) -> bool:
+    def is_state_directory_lost(self) -> bool:
         """Whether the cluster had a home, and something other than haop has removed it."""
-        if not self.home or os.path.isdir(APPLIED.path(self.home)):  # noqa: PTH112 - it never raises
+        if not self.state_directory or os.path.isdir(APPLIED.path(self.state_directory)):  # noqa: PTH112 - it never raises
             return False
-        if self.root == self.home:
+        if self.root == self.state_directory:
             return True
-        return directory.linked_from(self.state) == self.home and not (self.is_home_closed or self.is_home_foreign)
+        return directory.linked_from(self.dot_haop) == self.state_directory and not (
+            self.is_state_directory_closed or self.is_state_directory_foreign
+        )
 
     @property
     def applied(self) -> Path:

@@ -43,7 +43,7 @@ def prepare(project: Project) -> None:
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
     """For the guard: whether it may act now. While the context is open no command moves the primary."""
-    if locks.holder(QUEUE_LOCK.path(project)) or project.is_home_lost:
+    if locks.holder(QUEUE_LOCK.path(project)) or project.is_state_directory_lost:
         yield False
         return
     with locks.locked(project.records.parent, ACTING.path(project), {"command": _GUARD}, keep_file=True) as acquired:
@@ -147,7 +147,7 @@ def await_promotion_allowed(project: Project) -> None:
 
 def reason(project: Project) -> str | None:
     """Why the guard may not act now; None if it may."""
-    if project.is_home_lost:
+    if project.is_state_directory_lost:
         return "the cluster's home is missing"
     if pause := paused(project):
         return f"paused {pause.summary}"
@@ -233,8 +233,8 @@ def _restore_kept_pause(project: Project) -> None:
     with suppress(FileNotFoundError):
         KEPT_PAUSE.path(project).replace(PAUSE.path(project))
         sync_folder(PAUSE.path(project).parent)
-        mirror.follow(PAUSE.path(project))
-        mirror.follow(KEPT_PAUSE.path(project))
+        mirror.copy_or_warn(PAUSE.path(project))
+        mirror.copy_or_warn(KEPT_PAUSE.path(project))
 
 
 def paused(project: Project, now: Moment | None = None) -> Pause | None:

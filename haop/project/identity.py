@@ -18,7 +18,7 @@ from haop.state.record import DOT_HAOP, Folders
 
 @dataclass(frozen=True, slots=True)
 class _Folders:
-    state: Path
+    dot_haop: Path
     records: Path
 
 
@@ -27,35 +27,35 @@ def folders_of(root: Path) -> Folders:
     return _Folders(root / DOT_HAOP, records_of(root))
 
 
-def home_of(root: Path) -> Path | None:
+def state_directory_of(root: Path) -> Path | None:
     """The home of the folder's cluster. It does not exist before the first start, nor for every kind of cluster."""
     if root.parent == directory.ROOT:
         return root
     written = id_in(root)
     named = directory.for_cluster(written) if written else directory.linked_from(root / DOT_HAOP)
-    if named and folder_of(named) == root:
+    if named and project_folder_of(named) == root:
         return named
-    for home in _homes():
-        folder = folder_of(home)
-        if folder == root and (is_peer(home, written) or _may_describe(root, home)):
-            return home
-        if folder == root and _is_in_use(named) and _recorded_stamp(home) == stamp(root):
-            return home  # the files of another cluster of this machine were copied over its own
+    for state_directory in _state_directories():
+        folder = project_folder_of(state_directory)
+        if folder == root and (is_peer(state_directory, written) or _may_describe(root, state_directory)):
+            return state_directory
+        if folder == root and _is_in_use(named) and _recorded_stamp(state_directory) == stamp(root):
+            return state_directory  # the files of another cluster of this machine were copied over its own
         # A follower of 0.3.0 has not recorded its folder.
-        if folder is None and not _is_in_use(named) and is_peer(home, written):
-            return home
+        if folder is None and not _is_in_use(named) and is_peer(state_directory, written):
+            return state_directory
     return named
 
 
 def records_of(root: Path) -> Path:
     """As `Project.records`, also in a folder whose `haop.toml` cannot be read."""
-    return records_in(root, home_of(root))
+    return records_in(root, state_directory_of(root))
 
 
-def records_in(root: Path, home: Path | None) -> Path:
-    if root == home:  # also while it is lost: what the guard still writes must reach the mirror
+def records_in(root: Path, state_directory: Path | None) -> Path:
+    if root == state_directory:  # also while it is lost: what the guard still writes must reach the mirror
         return root
-    return home if home and _is_in_use(home) else root / DOT_HAOP
+    return state_directory if state_directory and _is_in_use(state_directory) else root / DOT_HAOP
 
 
 def cluster_id(env: bytes) -> str | None:
@@ -81,9 +81,9 @@ def name_in(folder: Path) -> str | None:
     return None
 
 
-def folder_of(home: Path) -> Path | None:
+def project_folder_of(state_directory: Path) -> Path | None:
     """The cluster's own folder, as its home has recorded it."""
-    record = PROJECT_FOLDER.read_if_intact(home)
+    record = PROJECT_FOLDER.read_if_intact(state_directory)
     return Path(record.path) if record else None
 
 
@@ -94,40 +94,40 @@ def stamp(folder: Path) -> str | None:
     return None
 
 
-def is_peer(home: Path, identity: str | None) -> bool:
+def is_peer(state_directory: Path, identity: str | None) -> bool:
     """Whether this is the ID of the cluster that this one follows, or that follows it."""
-    if not identity or identity == home.name:
+    if not identity or identity == state_directory.name:
         return False
-    stored = (record.read_if_intact(home) or {} for record in (PEER_FILES, BASE_FILES))
+    stored = (record.read_if_intact(state_directory) or {} for record in (PEER_FILES, BASE_FILES))
     return any(cluster_id(files.get(ENV, "").encode(errors="replace")) == identity for files in stored)
 
 
 def release(root: Path) -> None:
     """Before a new project is written: the cluster of a deleted folder with this path must not take it for its own."""
-    for home in _homes():
-        if folder_of(home) == root.resolve():
-            PROJECT_FOLDER.remove(home)
+    for state_directory in _state_directories():
+        if project_folder_of(state_directory) == root.resolve():
+            PROJECT_FOLDER.remove(state_directory)
 
 
-def _may_describe(root: Path, home: Path) -> bool:
+def _may_describe(root: Path, state_directory: Path) -> bool:
     """One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder."""
     if name := name_in(root):
-        return name == directory.cluster_name(home)
+        return name == directory.cluster_name(state_directory)
     has_files = (root / CONFIG).exists() or os.path.lexists(root / APPLIED.in_project)
     return has_files and not id_in(root)
 
 
-def _recorded_stamp(home: Path) -> str | None:
-    record = PROJECT_FOLDER.read_if_intact(home)
+def _recorded_stamp(state_directory: Path) -> str | None:
+    record = PROJECT_FOLDER.read_if_intact(state_directory)
     return record.stamp if record else None
 
 
-def _homes() -> list[Path]:
+def _state_directories() -> list[Path]:
     try:
         return sorted(filter(_is_in_use, directory.ROOT.iterdir()))
     except OSError:  # there is none, or this user may not use Docker
         return []
 
 
-def _is_in_use(home: Path | None) -> bool:
-    return home is not None and os.path.isdir(APPLIED.path(home))  # noqa: PTH112 - it never raises
+def _is_in_use(state_directory: Path | None) -> bool:
+    return state_directory is not None and os.path.isdir(APPLIED.path(state_directory))  # noqa: PTH112 - it never raises

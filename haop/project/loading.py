@@ -65,7 +65,7 @@ def peek(root: Path) -> Project | None:
     """
     if not location.is_project(root):
         return None
-    project = _applied(root, uses_folder=False) or _parsed(root, identity.home_of(root), root)
+    project = _applied(root, uses_folder=False) or _parsed(root, identity.state_directory_of(root), root)
     return project.whole
 
 
@@ -114,19 +114,21 @@ def _running(root: Path) -> Project | None:
         return None
     has_other_name = identity.name_in(root) not in {None, project.spec.name}
     if has_other_name and project.spec.deployment.in_containers:
-        is_own = identity.folder_of(project.records) == root or identity.is_peer(project.records, identity.id_in(root))
+        is_own = identity.project_folder_of(project.records) == root or identity.is_peer(
+            project.records, identity.id_in(root)
+        )
         if not is_own:  # a copy that is meant to become another cluster must not act on the original
             return None
     return project
 
 
 def _applied(root: Path, *, uses_folder: bool) -> Project | None:
-    home = identity.home_of(root)
-    current = APPLIED_CONFIGURATION.path(identity.records_in(root, home))
+    state_directory = identity.state_directory_of(root)
+    current = APPLIED_CONFIGURATION.path(identity.records_in(root, state_directory))
     while True:
         version = current.resolve()
         try:
-            project = _parsed(root, home, version)
+            project = _parsed(root, state_directory, version)
             project = replace(project, env=_text(version / ENV), placement=placements.read(version))
         except BadConfiguration:
             if (version / CONFIG).exists() and current.resolve() == version:
@@ -136,7 +138,7 @@ def _applied(root: Path, *, uses_folder: bool) -> Project | None:
             break
     if not project:
         return None
-    if project.home and not project.placement.no_home and project.records == project.state:
+    if project.state_directory and not project.placement.no_home and project.records == project.dot_haop:
         return None  # `.haop` has a link to another cluster's home, or a backup of a home
     return evaluated(replace(project, is_applied=True, uses_folder=uses_folder))
 
@@ -158,8 +160,11 @@ def _as_hosts_have_it(project: Project) -> Project:
 
 
 def _of_folder(root: Path, *edits: Edit) -> Project:
-    project = _parsed(root, identity.home_of(root), root, *edits)
-    if project.home and (former := directory.cluster_name(project.home)) not in {None, project.spec.name}:
+    project = _parsed(root, identity.state_directory_of(root), root, *edits)
+    if project.state_directory and (former := directory.cluster_name(project.state_directory)) not in {
+        None,
+        project.spec.name,
+    }:
         raise former_name(str(former), project.spec.name)  # in a copied folder, too: it must not share the home
     if project.spec.hosts and placements.has_run(project.records):
         former = identity.name_in(project.applied)
@@ -167,18 +172,18 @@ def _of_folder(root: Path, *edits: Edit) -> Project:
             raise former_name(former, project.spec.name)
     if project.spec.deployment is COMPOSE:
         project = replace(
-            project, placement=placements.read(legacy.folder_with(PLACEMENT.name, project.state, project.records))
+            project, placement=placements.read(legacy.folder_with(PLACEMENT.name, project.dot_haop, project.records))
         )
     return evaluated(project)
 
 
-def _parsed(root: Path, home: Path | None, source: Path, *edits: Edit) -> Project:
+def _parsed(root: Path, state_directory: Path | None, source: Path, *edits: Edit) -> Project:
     path = source / CONFIG
     text = _text(path)
     for edit in edits:
         text = edit.change(text)
     spec = _spec(path, _document(path, text), Placement())
-    return Project(root, spec, home if spec.deployment is COMPOSE else None, config=text)
+    return Project(root, spec, state_directory if spec.deployment is COMPOSE else None, config=text)
 
 
 def _text(path: Path) -> str:

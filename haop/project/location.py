@@ -12,7 +12,7 @@ from haop.errors import Refused
 from haop.model import named_folder
 from haop.model.hint import Hint
 from haop.project import identity
-from haop.project.names import CONFIG, ENV, GUEST_CLIENT, STACK
+from haop.project.names import CONFIG, ENDPOINT_CLIENT, ENV, STACK
 from haop.state import directory
 from haop.state.core.configuration import APPLIED, APPLIED_CONFIGURATION, CURRENT, NEXT
 from haop.state.core.runtimes import METRICS_FOLDER, NODE_FOLDERS, SERVICE_SECRETS
@@ -62,11 +62,11 @@ def find(start: Path) -> Path:
 def adopted_projects(application: Path) -> list[Path]:
     """The projects in an application's folder that have had its database service."""
     traces = (
-        f"{STACK}/{GUEST_CLIENT}",
+        f"{STACK}/{ENDPOINT_CLIENT}",
         f"{SERVICE_SECRETS.named('endpoint').in_project}/passfile",
     )  # a checkout leaves the second
-    guests = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
-    return [*filter(is_project, guests)]
+    adopted = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
+    return [*filter(is_project, adopted)]
 
 
 def _has_compose_file(folder: Path) -> bool:

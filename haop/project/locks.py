@@ -119,7 +119,7 @@ def _take(project: Project, path: Path, command: str) -> Iterator[None]:
     with locked(project.records.parent, path, record) as acquired:
         if not acquired:
             raise _refusal(_read_holder(path), SYSTEM_CLOCK.now())
-        copy = mirror.of(path)
+        copy = mirror.containing(path)
         with copy.in_use() if copy else nullcontext():
             yield
 

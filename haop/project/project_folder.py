@@ -67,13 +67,13 @@ def has_same_nodes(project: Project, folder: Path) -> bool:
     """Whether both folders operate the same containers. A copy of a local project has nodes of its own."""
     with suppress(BadConfiguration, OSError):
         if other := peek(folder):
-            return project.home is not None and other.home == project.home
-    return project.home is not None
+            return project.state_directory is not None and other.state_directory == project.state_directory
+    return project.state_directory is not None
 
 
 def _record_folders(project: Project) -> list[Path]:
     """Return the folders with the record: the state directory decides, and `.haop` gives away a copy with a new ID."""
-    return [*dict.fromkeys((project.records, project.state))]
+    return [*dict.fromkeys((project.records, project.dot_haop))]
 
 
 def _places(record: ProjectFolder, root: Path) -> Iterator[Path]:
@@ -98,19 +98,19 @@ def _is_original(folder: Path, project: Project) -> bool:
         return False
     try:
         other = peek(folder)
-        if not (other and (other.home or other.spec.hosts or NODE_FOLDERS.path(other).is_dir())):
+        if not (other and (other.state_directory or other.spec.hosts or NODE_FOLDERS.path(other).is_dir())):
             return False
         return not {*_resources(other)}.isdisjoint(_resources(project))
     except BadConfiguration:
         return True
     except OSError:  # another user's folder; but without a home the path may be one of another machine
-        return project.records != project.state
+        return project.records != project.dot_haop
 
 
 def _resources(project: Project) -> Iterator[Path | str | int]:
     """What a copy of the folder can still lead to: containers, volumes, repositories, other disks, processes."""
-    if project.home:
-        yield project.home
+    if project.state_directory:
+        yield project.state_directory
     if project.spec.hosts:
         yield f"over hosts: {project.spec.name}"  # with other hosts too: a copy's records have the former ones
     yield from project.spec.application.volumes.values()

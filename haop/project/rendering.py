@@ -23,7 +23,7 @@ from haop.model.settings import quorum
 from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
 from haop.project import Project, template_values
-from haop.project.names import GUEST_CLIENT
+from haop.project.names import ENDPOINT_CLIENT
 from haop.state import directory
 from haop.system.files import shipped
 
@@ -83,11 +83,11 @@ def compose(
         shared_environment={name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
         node=nodes[0],
         homes=directory.ROOT,
-        home=None if project.placement.no_home else project.home,
+        home=None if project.placement.no_home else project.state_directory,
         socket=project.placement.socket,
         own_cgroup=project.placement.is_cgroupfs,
-        services=[service for service in services.values() if not service.is_guest],
-        guest=next((service for service in services.values() if service.is_guest), None),
+        services=[service for service in services.values() if not service.is_adopted],
+        guest=next((service for service in services.values() if service.is_adopted), None),
         endpoint_volume=spec.application.endpoint_volume,
         places=endpoints,
     )
@@ -97,14 +97,14 @@ def compose(
         "compose.yaml": _with_checksum(_render("compose.yaml", values)),
         **_render_all(["apply.sh", "health.sh", "init_scripts.sh"], _script_values(spec)),
         "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec)),
-        **(guest() if spec.application.shares_machine else {}),
+        **(adopted_service_files() if spec.application.shares_machine else {}),
         **texts,
     }
 
 
-def guest() -> dict[str, str]:
+def adopted_service_files() -> dict[str, str]:
     """Render the client script of an adopted service, and return its text by its file name in `stack/`."""
-    return _render_all([GUEST_CLIENT], {})
+    return _render_all([ENDPOINT_CLIENT], {})
 
 
 def is_unedited(text: str) -> bool:

@@ -139,7 +139,7 @@ class _Sources:
         """The project with only the tables that lead to its logs, for a `haop.toml` that haop refuses."""
         try:
             tables = {name: table for name, table in self._document.items() if name in _PLACES}
-            return Project(self._root, ClusterSpec.from_toml(tables, None), home=self._records)
+            return Project(self._root, ClusterSpec.from_toml(tables, None), state_directory=self._records)
         except SpecError:
             return _required(self._project)
 

@@ -9,8 +9,8 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from haop.errors import HaopError, Refused
+from haop.model.docker_resource import DockerResource
 from haop.model.finding import Gap
-from haop.model.part import Part
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, LastExit, LogLine, Request, Service, ServiceState
 from haop.runtimes import work
 from haop.system.progress import Work
@@ -173,7 +173,7 @@ class Runtime(Protocol):
         return None
 
     @property
-    def guests(self) -> "AdoptedEndpoints":
+    def adopted_endpoints(self) -> "AdoptedEndpoints":
         """The endpoints that run as the application's adopted service; only for a cluster over hosts."""
         raise HaopError("the cluster does not run on several hosts")
 
@@ -235,7 +235,7 @@ class Runtime(Protocol):
         """Return the files of the applied configuration, by their paths in the project folder; none if unknown."""
         return {}
 
-    def missing_parts(self) -> Mapping[str, Collection[Part]]:
+    def missing_resources(self) -> Mapping[str, Collection[DockerResource]]:
         """Return the Docker resources that were removed since the services were created, by service, if known."""
         return {}
 
@@ -250,19 +250,19 @@ class Runtime(Protocol):
         """
         return nullcontext(enter_result=False)
 
-    def remember(self, name: str) -> None:
+    def store_definition(self, name: str) -> None:
         """Store what the guard needs to create a service again after its removal."""
         return
 
-    def is_kept(self) -> bool:
+    def has_placeholders(self) -> bool:
         """Return whether placeholder containers protect the services' Docker resources from a prune."""
         return False
 
-    def stop_keeping(self) -> None:
+    def remove_placeholders(self) -> None:
         """Remove the placeholder containers that protect the services' Docker resources from a prune."""
         return
 
-    def keep_for_start(self) -> None:
+    def start_placeholders(self) -> None:
         """Start placeholder containers, which protect from a prune what the services need to start again.
 
         The guard calls this before it stops all services.

@@ -168,7 +168,7 @@ def _copy_duplicated(source: Path, target: Path, *, replaces: bool) -> None:
     for entry in declarations.entries():
         if entry.location is Location.BOTH and entry.path(source).is_file() and (replaces or not entry.exists(target)):
             state_file.replace(entry.path(target), entry.path(source).read_bytes())
-            mirror.follow(entry.path(target))
+            mirror.copy_or_warn(entry.path(target))
 
 
 def _move(name: str, source_folder: Path, target_folder: Path) -> None:
@@ -188,7 +188,7 @@ def _move(name: str, source_folder: Path, target_folder: Path) -> None:
             state_file.make_folder(target.parent, mode=0o700)
             state_file.replace(target, source.read_bytes(), mode=source.stat().st_mode & 0o777)
             os.utime(target, ns=(source.stat().st_atime_ns, source.stat().st_mtime_ns))
-            mirror.follow(target)
+            mirror.copy_or_warn(target)
         sync_folder(target.parent)
         state_file.remove(source)
 

@@ -95,7 +95,7 @@ class Mirror:
             time.sleep(_REMOVAL_SECONDS)
         for path in gone:
             if self._is_whole(self.folder):
-                follow(path)
+                copy_or_warn(path)
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
@@ -157,18 +157,18 @@ def attach(mirror: Mirror) -> None:
     _attached.setdefault(mirror.folder, mirror)
 
 
-def of(path: Path) -> Mirror | None:
+def containing(path: Path) -> Mirror | None:
     """The mirror that has this path."""
     return next((_attached[each] for each in (path, *path.parents) if each in _attached), None)
 
 
 def copy(path: Path) -> None:
     """Pass the change of a file or folder on to its mirror, if it has one. Raises `OSError`."""
-    if mirror := of(path):
+    if mirror := containing(path):
         mirror.copy(path)
 
 
-def follow(path: Path) -> None:
+def copy_or_warn(path: Path) -> None:
     """As `copy`, but a full disk prevents nothing: the mirror then lacks the record."""
     with tolerated(_OUTDATED, OSError):
         copy(path)

@@ -36,7 +36,7 @@ class Folders(Protocol):
     """The two folders with a cluster's state. A `Project` has both."""
 
     @property
-    def state(self) -> Path:
+    def dot_haop(self) -> Path:
         """The folder `.haop` of the project."""
 
     @property
@@ -116,8 +116,8 @@ class Entry:
         if isinstance(where, Path):
             return where / self.name
         if self.location is Location.BOTH:
-            return legacy.folder_with(self.name, where.state, where.records) / self.name
-        return (where.state if self.location is Location.PROJECT else where.records) / self.name
+            return legacy.folder_with(self.name, where.dot_haop, where.records) / self.name
+        return (where.dot_haop if self.location is Location.PROJECT else where.records) / self.name
 
     def exists(self, where: Where) -> bool:
         return self.path(where).exists()
@@ -131,7 +131,7 @@ class Entry:
             else:
                 state_file.remove(path)
             if self.is_mirrored:
-                mirror.follow(path)
+                mirror.copy_or_warn(path)
 
     @property
     def _is_shared_content(self) -> bool:
@@ -141,7 +141,7 @@ class Entry:
         """Return the entry's path, and the path of its copy in `.haop` if it has one."""
         paths = [self.path(where)]
         if self.location is Location.BOTH and not isinstance(where, Path):
-            paths.append(self.path(where.state))
+            paths.append(self.path(where.dot_haop))
         return [*dict.fromkeys(paths)]
 
 
@@ -189,7 +189,7 @@ class Record(Entry, Generic[T]):
             self._make_folder(path)
             write(path, self.encode(value), mode=self._mode, durable=self.durable)
             if self.durable and self.is_mirrored:
-                mirror.follow(path)
+                mirror.copy_or_warn(path)
 
     def reserve(self, where: Where) -> None:
         """Reserve disk space for the first write. Raises `OSError` if the disk is full already."""

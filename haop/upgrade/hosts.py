@@ -53,15 +53,17 @@ def stage(new: Cluster, trial: Cluster, image: Image, origin: Containers, progre
     Raises:
         Refused: a host cannot get the image, or its build fails.
     """
-    spec, base, staged = new.project.spec, base_image.of(origin, image.id), trial.services()
+    spec, base, staged = new.project.spec, base_image.history_of(origin, image.id), trial.services()
     users = {
         name: each for name, each in new.services().items() if image.name in {each.image, *each.arguments.values()}
     }
     hosts = {host: _containers(new, host) for host in map(spec.host_of, users)}
     # A host of another architecture has pulled another variant.
-    bases = {there: base_image.of(there, image.own_name) or base for there in hosts.values()}
+    bases = {there: base_image.history_of(there, image.own_name) or base for there in hosts.values()}
     tags = [
-        Tag(there, image.own_name, image.name) for there in bases if base_image.of(there, image.name) != bases[there]
+        Tag(there, image.own_name, image.name)
+        for there in bases
+        if base_image.history_of(there, image.name) != bases[there]
     ]
     for name, service in users.items():
         there = hosts[spec.host_of(name)]
@@ -86,7 +88,7 @@ def _give(image: Image, origin: Containers, host: str, there: Containers, progre
                 registry.transfer(image.own_name, published, origin, there, report)
             except CommandFailed as error:
                 raise Refused(f"{host} cannot get the image {image.name}: {error.message}", hint=hint) from error
-    is_same = base_image.of(there, image.own_name) == base_image.of(origin, image.id)
+    is_same = base_image.history_of(there, image.own_name) == base_image.history_of(origin, image.id)
     if is_same and (theirs := engine.architecture(there.client)) != engine.architecture(origin.client):
         raise Refused(f"{host} has the architecture {theirs}, and got the image {image.name} of another", hint=hint)
 

@@ -49,7 +49,7 @@ class Plan:
     new: Cluster
     primary: str
     image: images.Image | None
-    base: base_image.Lineage | None  # of that image, if the nodes run one that is built on it
+    base: base_image.ImageHistory | None  # of that image, if the nodes run one that is built on it
     tags: Sequence[images.Tag]
     build: Build
     outdated: Mapping[str, Build]  # the nodes to restart, with what they run
@@ -123,7 +123,7 @@ class _Choice:
     new: Cluster
     tried: Cluster
     image: images.Image | None = None
-    base: base_image.Lineage | None = None
+    base: base_image.ImageHistory | None = None
     tags: Sequence[images.Tag] = ()
 
 
@@ -238,7 +238,7 @@ def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, 
     trial = named(image.own_name)
     # A name with a digest means the same image on all hosts, and each pulls it for its build.
     staged = () if "@" in image.name else hosts.stage(new, trial, image, origin, progress)
-    return _Choice(new, trial if staged else new, image, base_image.of(origin, image.id), [*tags, *staged])
+    return _Choice(new, trial if staged else new, image, base_image.history_of(origin, image.id), [*tags, *staged])
 
 
 def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
@@ -262,7 +262,7 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
     return offer
 
 
-def _build(cluster: Cluster, node: str, new: Build, base: base_image.Lineage | None) -> Build:
+def _build(cluster: Cluster, node: str, new: Build, base: base_image.ImageHistory | None) -> Build:
     """What a node runs. `base` is the lineage of the image of `new`, whose ID may be another on the node's host."""
     container = cluster.runtime.containers(node).inspect(node) if cluster.deployment.in_containers else None
     image = container["Image"] if container else None

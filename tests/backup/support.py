@@ -135,7 +135,7 @@ def take_backup(cluster: Cluster, *, full: bool = False) -> str:
 
 def restored_rows(cluster: Cluster, target: Target) -> set[int]:
     """The rows of a copy that was recovered to that target."""
-    return rows_of(Recovery.of_running(cluster, target, Quiet()))
+    return rows_of(Recovery.plan_for_running(cluster, target, Quiet()))
 
 
 def rows_of(recovery: Recovery) -> set[int]:

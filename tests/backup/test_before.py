@@ -72,7 +72,7 @@ def test_commits_on_both_sides_of_a_backup(shared):
     expected, earlier = rows(shared), insert(shared, 20)
     backup = take_backup(shared)
     last = insert(shared, 21)
-    recovery = Recovery.of_running(shared, Target(before=last), Quiet())
+    recovery = Recovery.plan_for_running(shared, Target(before=last), Quiet())
     assert (recovery.choice.backup.id, recovery.remarks, rows_of(recovery)) == (backup, [], expected | {20})
     assert restored_rows(shared, Target(before=earlier)) == expected
 
@@ -113,7 +113,7 @@ def test_database_that_was_dropped_among_other_commits_is_whole(shared, owner, r
         wait_until(lambda: query(shared, waiting), deadline=30, waiting_for="DROP DATABASE to wait")
         write(shared, row, row)
     query(shared, "SELECT pg_drop_replication_slot('inspected')")
-    recovery = Recovery.of_running(shared, Target(before=drop.result()), Quiet())
+    recovery = Recovery.plan_for_running(shared, Target(before=drop.result()), Quiet())
     assert recovery.audit("busy", "TABLE public.kept", print).lines == (str(row),)
     assert "also leaves out the transactions that committed while" in recovery.remarks[0]
 
@@ -173,7 +173,7 @@ def test_commit_that_a_restore_has_undone(shared, haop):
 def test_older_script_is_refused_until_up(shared, haop):
     files = applied.of_folder(shared.project.stack)
     older = {**files, "backup.sh": files["backup.sh"].replace(b"| records |", b"|")}
-    applied.publish(shared.project.state / "applied/stack", older)
+    applied.publish(shared.project.dot_haop / "applied/stack", older)
     arguments = ("restore", "--dry-run", "--before", insert(shared, 80))
     done = run(haop, shared, *arguments)
     assert (done.code, "script of an older haop" in done.err, "haop up" in done.err) == (2, True, True), done

@@ -101,7 +101,7 @@ def test_restore_falls_back_to_older_backup_if_parent_is_corrupt(shared):
     child = take_backup(shared)
     home = repository(shared) / "backups"
     corrupt_table_file(next((home / parent).glob("base.tar.*")))
-    recovery = Recovery.of_running(shared, Target(), Quiet())
+    recovery = Recovery.plan_for_running(shared, Target(), Quiet())
     assert recovery.choice.backup.id == child
     assert rows_of(recovery) == rows(shared)
     assert recovery.choice.backup.id < parent
@@ -168,7 +168,7 @@ def test_corrupt_wal_is_reported_and_accept_loss_restores_up_to_it(shared, haop)
         with pytest.raises(Refused, match=f"WAL segment {name} is (damaged|missing)") as refused:
             restored_rows(shared, Target())
         assert "--accept-loss" in refused.value.hint
-        assert rows_of(Recovery.of_running(shared, Target(), Quiet(), accept_loss=True)) == before
+        assert rows_of(Recovery.plan_for_running(shared, Target(), Quiet(), accept_loss=True)) == before
         done = run(haop, shared, "backup", "verify")
         assert (done.code, re.findall(r"(?m)^WAL: segment (\w+)", done.err)) == (3, [name]), done
         assert not BackupService.of(shared).read().health.restorable, "so the schedule takes a new backup"

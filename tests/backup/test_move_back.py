@@ -243,8 +243,8 @@ def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) 
     printed = shop.restore(mistake, "--table", "guests")
     assert re.findall("not restored: (.*)", printed) == [
         "dependent views: public.above, public.calm, public.taken",
-        "foreign keys: guests_room_fkey on public.guests",
-        "grants: public.guests to temp",
+        "foreign keys: guests_room_fkey on public.adopted_endpoints",
+        "grants: public.adopted_endpoints to temp",
     ]
     shop.move_back(printed)
     assert shop.sql("SELECT viewowner FROM pg_views WHERE viewname = 'used'") == [("postgres",)]

@@ -262,7 +262,7 @@ def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
         assert store.contents(store_path(shop)) == before
         files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
         assert [path for path in files if KEY.encode() in path.read_bytes()] == []
-        assert not (copy.project.state / "fetched").exists()
+        assert not (copy.project.dot_haop / "fetched").exists()
 
 
 def test_offsite_store_restores_the_state_before_a_commit(shop, haop):

@@ -73,7 +73,7 @@ def test_changes_equal_the_ledger_and_before_restores_the_earlier_rows(history, 
     restorable = {line.entry: commit for line, commit in commits.items() if ledger[line.entry].earlier_state}
     for number in (dropped_database, *rng.sample(sorted(restorable), 2)):
         print(f"before entry {number}")
-        recovery = Recovery.of_running(history.cluster, Target(before=restorable[number]), Quiet())
+        recovery = Recovery.plan_for_running(history.cluster, Target(before=restorable[number]), Quiet())
         found = recovery.audit(ledger[number].database, STATE, lambda _: None)
         assert found.indexes_valid
         assert set(found.lines) == ledger[number].earlier_state

@@ -86,7 +86,9 @@ class History:
 
     def check(self, wanted):
         def recovered(*, accept_loss):
-            recovery = Recovery.of_running(self.cluster, Target(time=wanted.time), Quiet(), accept_loss=accept_loss)
+            recovery = Recovery.plan_for_running(
+                self.cluster, Target(time=wanted.time), Quiet(), accept_loss=accept_loss
+            )
             found = recovery.audit("shop", STATE, lambda _: None)
             assert found.indexes_valid
             return frozenset(found.lines)

@@ -49,7 +49,7 @@ def test_doctor_warns_of_ambiguous_keep(folder, haop):
 
 @pytest.mark.quick
 def test_salvage_remove_warns_that_it_reads_minutes(folder, haop):
-    kept = support.make_project(folder / "shop").project.state / "salvage" / "db1-old"
+    kept = support.make_project(folder / "shop").project.dot_haop / "salvage" / "db1-old"
     kept.mkdir(parents=True)
     meta = {"node": "db1", "timeline": 2, "from_lsn": "0/1", "to_lsn": "0/2", "kept_at": "20200101T000000Z"}
     (kept / "meta.json").write_text(json.dumps(meta))

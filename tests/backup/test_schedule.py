@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from haop.backup.choice import Target, route
+from haop.backup.choice import Target, find_route
 from haop.backup.repository import parse
 from haop.model.lsn import Lsn
 from tests import support
@@ -150,7 +150,7 @@ def test_damaged_backups_stay_suspect_after_later_tests_pass(backups):
     backups.run(f"record_passed {backups.add(1)}")
     found = backups.read()
     assert [each.id for each in found.backups if each.suspect] == [untested, damaged]
-    assert route(found, Target(time=found.backups[2].ended), datetime.now(UTC)).backups[0].id == passed
+    assert find_route(found, Target(time=found.backups[2].ended), datetime.now(UTC)).backups[0].id == passed
 
 
 @pytest.mark.parametrize(

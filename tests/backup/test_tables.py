@@ -459,5 +459,5 @@ def test_recovery_preloads_the_libraries_that_it_can(shared: Cluster, haop: Haop
     loaded = (
         "SELECT DISTINCT split_part(name, '.', 1) FROM pg_settings WHERE name ~ '^(auth_delay|pg_.*)[.]' ORDER BY 1"
     )
-    recovery = Recovery.of_running(shared, Target(), support.Quiet())
+    recovery = Recovery.plan_for_running(shared, Target(), support.Quiet())
     assert recovery.audit("shop", loaded, print).lines == ("auth_delay", "pg_prewarm")

@@ -74,7 +74,7 @@ def test_drop_database_and_setval_after_the_target_are_not_replayed(shared, haop
 
     before = time_between_commits()
     query(shared, "SELECT setval('numbers', 1)")
-    recovery = Recovery.of_running(shared, Target(time=before), Quiet())
+    recovery = Recovery.plan_for_running(shared, Target(time=before), Quiet())
     assert recovery.audit("shop", "SELECT last_value FROM public.numbers", print).lines == ("500",)
 
 

@@ -567,7 +567,7 @@ def test_servers_started_by_root_run_as_another_user(haop: Haop, live: Cluster) 
     done = haop("-C", str(live.project.root), "up")
     assert done.code == 0
     assert f"running as root: servers run as user '{support.local(live).run_as.name}'" in done.err
-    pid = int((live.project.state / "local" / "db1" / "data" / "postmaster.pid").read_text().splitlines()[0])
+    pid = int((live.project.dot_haop / "local" / "db1" / "data" / "postmaster.pid").read_text().splitlines()[0])
     assert Path(f"/proc/{pid}").stat().st_uid == support.local(live).run_as.uid != 0
 
 

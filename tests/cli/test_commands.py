@@ -577,7 +577,7 @@ def test_logs_filter_by_node_level_and_time(haop: Haop, shop: Cluster) -> None:
     assert {entry["level"] for entry in errors} <= {"error", "fatal", "panic"}
     assert any('"early"' in entry["message"] for entry in errors)
     assert not [entry for entry in log_entries(haop, "--level", "panic") if entry["level"] != "panic"]
-    with (shop.project.state / "local" / "db2" / "log").open("a") as log:
+    with (shop.project.dot_haop / "local" / "db2" / "log").open("a") as log:
         log.write("2020-01-01 00:00:00.000 UTC [7] ERROR:  ancient\n")
     assert "ancient" in {entry["message"] for entry in log_entries(haop, "--level", "error")}
     recent = {entry["message"] for entry in log_entries(haop, "--since", "10m", "--level", "error")}

@@ -7,7 +7,7 @@ import pytest
 import typer
 
 from haop.cli.app import app
-from haop.cli.copies import DESTRUCTIVE, require_own_folder
+from haop.cli.copied_folder import DESTRUCTIVE, require_project_folder
 from haop.cluster import Cluster
 from haop.project import applied, audit, load, project_folder
 from haop.state.core import replacement
@@ -39,7 +39,7 @@ PROBE = "salvage remove --older 1d --yes"
 def started(folder, runtime):
     """A project with backups, and the records of a first start."""
     project = with_repository(support.make_project(folder / "shop", runtime=runtime), folder / "backups").project
-    (project.state / "local").mkdir(exist_ok=True)
+    (project.dot_haop / "local").mkdir(exist_ok=True)
     project_folder.claim(project)
     return project.root
 
@@ -141,13 +141,13 @@ def test_up_in_a_copy_over_hosts_neither_moves_nor_empties_the_original(folder, 
 def test_release_with_outdated_records_applies_its_configuration_over_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
     edit(shop / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
-    assert require_own_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
+    assert require_project_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
 
 
 def test_without_etcd_the_folder_that_applied_last_starts_the_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
     edit(release / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
     audit.record(load(release), "up", "")
-    assert require_own_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
+    assert require_project_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
     audit.record(load(shop), "up", "")
     assert_refused(release, shop, "up")

@@ -112,7 +112,7 @@ def test_second_command_is_refused_and_names_the_lock_holder(haop: Haop, shop: C
             assert "has been running on" not in haop("-C", "shop", *command).err, command
         other.communicate("")
         assert haop("-C", "shop", "down").code == 0
-    assert not (shop.project.state / "lock").exists()
+    assert not (shop.project.dot_haop / "lock").exists()
 
 
 def test_lock_of_a_killed_command_is_released_and_not_inherited(haop: Haop, shop: Cluster) -> None:
@@ -120,7 +120,7 @@ def test_lock_of_a_killed_command_is_released_and_not_inherited(haop: Haop, shop
         assert haop("-C", "shop", "down").code == 2
         other.kill()
         other.wait()
-        left = locks._read_holder(shop.project.state / "lock")
+        left = locks._read_holder(shop.project.dot_haop / "lock")
         assert left
         assert left.pid == other.pid
         assert haop("-C", "shop", "down").code == 0
@@ -130,10 +130,10 @@ def test_lock_is_reentrant(shop: Cluster) -> None:
     with locks.held(shop.project, "demo"):
         with locks.held(shop.project, "up"):
             pass
-        found = locks._read_holder(shop.project.state / "lock")
+        found = locks._read_holder(shop.project.dot_haop / "lock")
         assert found
         assert (found.command, found.pid) == ("demo", os.getpid())
-    assert locks._read_holder(shop.project.state / "lock") is None
+    assert locks._read_holder(shop.project.dot_haop / "lock") is None
 
 
 def test_lock_is_exclusive_under_contention(shop: Cluster) -> None:
@@ -147,17 +147,17 @@ def test_lock_is_exclusive_under_contention(shop: Cluster) -> None:
 
 def test_refused_command_leaves_no_state_folder(haop: Haop, shop: Cluster) -> None:
     (shop.project.root / ".env").unlink()
-    (shop.project.state / "rendered.json").unlink()
-    (shop.project.state / "events.jsonl").unlink()
-    shop.project.state.rmdir()
+    (shop.project.dot_haop / "rendered.json").unlink()
+    (shop.project.dot_haop / "events.jsonl").unlink()
+    shop.project.dot_haop.rmdir()
     assert haop("-C", "shop", "up").code == 2
-    assert not shop.project.state.exists()
+    assert not shop.project.dot_haop.exists()
 
 
 @pytest.mark.ci
 def test_lock_in_a_project_of_another_user(shop: Cluster, other_user: dict[str, Any]) -> None:
     """A user without write access gets an error, or the holder's pid; a stale lock of another user is replaced."""
-    state = shop.project.state
+    state = shop.project.dot_haop
 
     def as_nobody() -> str:
         argv = (sys.executable, "-c", TRY_LOCK, str(shop.project.root))

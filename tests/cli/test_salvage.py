@@ -18,7 +18,7 @@ pytestmark = pytest.mark.quick
 def shop(folder: Path) -> Project:
     """Two salvage folders as haop makes them, one with a broken meta.json, and one from an interrupted command."""
     project = support.make_project(folder / "shop").project
-    home = project.state / "salvage"
+    home = project.dot_haop / "salvage"
     for name, days in (("db1-old", 100), ("db2-new", 1)):
         (home / name).mkdir(parents=True)
         kept_at = (datetime.now(UTC) - timedelta(days=days)).strftime("%Y%m%dT%H%M%SZ")
@@ -70,6 +70,6 @@ def test_salvage_remove_deletes_only_named_folders_after_confirmation(shop: Proj
     (last, first) = (event for event in shop.newest_events() if event.action == "salvage remove")
     assert (first.outcome, (first.detail or "").split(",")[0]) == ("done", "db1-old")
     assert "unknown" in (last.detail or "")
-    assert (shop.state / "salvage" / ".making-db1" / "part").exists(), "what is being collected is left alone"
+    assert (shop.dot_haop / "salvage" / ".making-db1" / "part").exists(), "what is being collected is left alone"
     assert haop("-C", "shop", "salvage", "list").out == "0 folders, 1.0 MB in .haop/salvage\n"
     assert haop("-C", "shop", "salvage", "remove", "--older", "1h", "--yes").out.startswith("deleted 0")

@@ -169,7 +169,7 @@ def assert_files_are_clean(cluster: Cluster, secrets: dict[str, str]) -> None:
         content = path.read_bytes()
         if not any(secret in content for secret in wanted):
             continue
-        name = str(path.relative_to(records if path.is_relative_to(records) else cluster.project.state))
+        name = str(path.relative_to(records if path.is_relative_to(records) else cluster.project.dot_haop))
         pattern = next((pattern for pattern in allowed if fnmatch(name, pattern)), None)
         assert pattern, f"{path} holds a secret"
         used.add(pattern)
@@ -177,7 +177,7 @@ def assert_files_are_clean(cluster: Cluster, secrets: dict[str, str]) -> None:
         assert allowed[pattern] == 0o600 or path.parent.stat().st_mode & 0o777 == 0o700, path.parent
     assert used == set(allowed), "a pattern that matches no secret need not be allowed"
     assert (root / ".env").stat().st_mode & 0o777 == 0o600
-    assert list((cluster.project.state / "drills").glob("*.json"))
+    assert list((cluster.project.dot_haop / "drills").glob("*.json"))
     assert scanned > (1000 if cluster.project.spec.runtime == "local" else 15)
 
 

@@ -97,7 +97,7 @@ def test_up_keeps_the_identity_if_env_has_another(shop, haop):
         kept = [each["message"] for each in json.loads(done.out)["findings"] if each["code"] == "folder-overruled"]
         assert kept == ["the cluster keeps its CLUSTER_ID; .env has another"]
         assert (load(root).secrets().cluster_id, other in env.read_text()) == (identity, True)
-    assert not shop.project.home.with_name(other).exists()
+    assert not shop.project.state_directory.with_name(other).exists()
     assert {**stacks.start_times(shop), "guard": ""} == {**started, "guard": ""}
 
 
@@ -119,7 +119,7 @@ def test_a_copy_of_the_folder_with_another_name_or_a_typo_deletes_nothing(shop, 
 def test_up_in_another_folder_works_but_only_the_own_folder_may_delete(shop, haop, folder, made):
     root, harmless = shop.project.root, ("salvage", "remove", "--older", "100d", "--yes")
     if made == "copied from an earlier release":
-        for place in (shop.project.state, shop.project.records):
+        for place in (shop.project.dot_haop, shop.project.records):
             (place / "folder.json").unlink()
     copy = copy_of(root, folder / "copy")
     if made == "checked out":
@@ -170,7 +170,7 @@ def test_up_resets_a_password_that_nobody_knows_and_keeps_the_authority(shop, ha
     root, primary, started = shop.project.root, support.primary_of(shop), stacks.start_times(shop)
     authority = (shop.project.tls / "ca.crt").read_bytes()
     support.sql(shop, primary, "ALTER ROLE postgres PASSWORD 'forgotten'")
-    shutil.rmtree(shop.project.state)
+    shutil.rmtree(shop.project.dot_haop)
     edit(shop, ".env", r"^(\w+_PASSWORD)=.*", r"\1=chosen-anew-\1")
     assert (done := haop("-C", str(root), "up")).code == 0, done
     shop = stacks.loaded(root)
@@ -185,7 +185,7 @@ def test_without_a_home_the_records_stay_in_the_folder_and_doctor_says_so(folder
     made = support.make_project(folder / "shop", runtime="compose", guard=True, service=True)
     with stacks.cleaned_up(made):
         assert "guard-not-a-service" in {each.code for each in up(made, Quiet()).findings}
-        assert (made.project.records, made.project.home.exists()) == (made.project.state, False)
+        assert (made.project.records, made.project.state_directory.exists()) == (made.project.dot_haop, False)
         assert not process.running_guard(made.project).is_service
         assert "the guard's records and configuration" in haop("-C", "shop", "doctor", "--json").out
         (made.project.root / "haop.toml").rename(folder / "away")

@@ -76,7 +76,7 @@ def fail_over(stack, haop):
     succeed(haop, "check")
     BackupService.of(stack.cluster).run("try")
     beats = "SELECT count(*) FROM public.beats"
-    recovery = Recovery.of_running(stack.cluster, Target(), support.Quiet())
+    recovery = Recovery.plan_for_running(stack.cluster, Target(), support.Quiet())
     before, _, after = recovery.audit("shop", f"{beats}; SELECT pg_sleep(3); {beats}", print).lines
     assert before == after, "a job has run in the recovered copy"
 

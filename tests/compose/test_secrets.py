@@ -51,7 +51,7 @@ def secret_values(cluster: Cluster) -> dict[str, str]:
         if value and key.endswith("_PASSWORD")
     }
     assert len(found) == 6
-    keys = (cluster.project.state / "tls").glob("*.key")
+    keys = (cluster.project.dot_haop / "tls").glob("*.key")
     return found | {path.name: path.read_text().splitlines()[1] for path in keys}
 
 
@@ -107,7 +107,7 @@ def test_no_secret_is_shown_by_haop(shop: Cluster, haop: Haop, command: tuple[st
 
 
 def test_secrets_folder_is_private(shop: Cluster) -> None:
-    secrets = shop.project.state / "secrets"
+    secrets = shop.project.dot_haop / "secrets"
     folders = [path for path in secrets.iterdir() if path.is_dir()]
     for folder in (secrets, *folders):
         assert folder.stat().st_mode & 0o777 == 0o700, folder
@@ -209,7 +209,7 @@ def test_asyncpg_connects_with_strict_x509_verification(shop: Cluster, haop: Hao
         "--volume",
         f"{folder}:/client:ro",
         "--volume",
-        f"{shop.project.state / 'tls' / 'ca.crt'}:/run/secrets/ca.crt:ro",
+        f"{shop.project.dot_haop / 'tls' / 'ca.crt'}:/run/secrets/ca.crt:ro",
         "python:3.13-slim",
         "sh",
         "-c",

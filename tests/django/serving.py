@@ -91,7 +91,7 @@ class Browser:
 
 def urls(cluster: Cluster) -> dict[str, str]:
     """The environment that connects an application on this machine to the cluster."""
-    spec, authority = cluster.project.spec, cluster.project.state / "tls" / "ca.crt"
+    spec, authority = cluster.project.spec, cluster.project.dot_haop / "tls" / "ca.crt"
     hosts = ",".join(str(cluster.runtime.endpoint(node.name)) for node in spec.nodes)
     tls = f"?sslmode=verify-full&sslrootcert={quote(str(authority))}" if authority.exists() else ""
     password = quote(cluster.secrets.database_password, safe="")

@@ -38,7 +38,7 @@ def test_django_pages_recover_with_the_database(folder: Path, haop: Haop) -> Non
     with with_application(folder / "shop", 'read_page = "/"\nwrite_page = "/add"') as shop:
         done = haop("-C", "shop", "drill", "failover", "--yes")
         assert done.code == 0, done.out + done.err
-        (file,) = (shop.project.state / "drills").glob("*.json")
+        (file,) = (shop.project.dot_haop / "drills").glob("*.json")
         report = history.load(file)
         seen = report.application
         assert seen

@@ -72,10 +72,10 @@ def test_the_ledger_is_dropped_and_the_report_is_stored(shared: Cluster, report:
         shared, support.primary_of(shared), "SELECT 1 FROM pg_namespace WHERE nspname = 'haop_drill'", database="shop"
     )
     assert schemas == []
-    stored = json.loads((shared.project.state / "drills" / f"{report.id}.json").read_text())
+    stored = json.loads((shared.project.dot_haop / "drills" / f"{report.id}.json").read_text())
     validated(stored)
     assert stored["verdict"] == "passed"
-    ledger = ledger_file.load(shared.project.state / "drills" / f"{report.id}.ledger.gz")
+    ledger = ledger_file.load(shared.project.dot_haop / "drills" / f"{report.id}.ledger.gz")
     assert judge(measure(ledger), shared.project.spec.objectives) == report.verdict, (
         "the stored ledger gives the same verdict"
     )
@@ -135,7 +135,7 @@ def test_split_brain_of_unfenced_primary_is_detected(
         assert set(report.measured.old_primary) <= set(report.measured.lost)
         assert report.verdict.result is Result.MISSED
         assert any(each.event == "two nodes answer as primary" for each in report.events)
-        ledger = ledger_file.load(cluster.project.state / "drills" / f"{report.id}.ledger.gz")
+        ledger = ledger_file.load(cluster.project.dot_haop / "drills" / f"{report.id}.ledger.gz")
         lost = [
             row
             for row in anomalous_rows(ledger, report.measured, segments(cluster.project, report.at))
@@ -179,4 +179,4 @@ def test_drill_is_refused_without_steady_state(folder: Path, runtime: str) -> No
         with pytest.raises(NoPrimary, match="drill not started: db2"):
             drill(cluster)
         assert support.primary_of(cluster) == "db1"
-        assert not (cluster.project.state / "drills").exists()
+        assert not (cluster.project.dot_haop / "drills").exists()

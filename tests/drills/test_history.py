@@ -99,7 +99,7 @@ def shop(folder: Path) -> Cluster:
 
 
 def store_reports(cluster: Cluster, *reports: Report) -> list[Path]:
-    paths = [cluster.project.state / "drills" / f"{kept.id}.json" for kept in reports]
+    paths = [cluster.project.dot_haop / "drills" / f"{kept.id}.json" for kept in reports]
     for path, kept in zip(paths, reports, strict=True):
         store(path, kept)
     return paths
@@ -215,14 +215,14 @@ def test_deleting_the_data_removes_their_records_and_keeps_the_reports(shop: Clu
     intent.begin(shop.project, "drill failover kill", "db1")
     names = ("trends.json", "restoring", "guard/timeline", "guard/last", "guard/behind.json", "guard/state.json")
     for name in names:
-        state_file.replace(shop.project.state / name, "{}")
-    (shop.project.state / "salvage" / "db1-20260131T091500").mkdir(parents=True)
+        state_file.replace(shop.project.dot_haop / name, "{}")
+    (shop.project.dot_haop / "salvage" / "db1-20260131T091500").mkdir(parents=True)
     assert haop("-C", "shop", "down").code == 0
     assert intent.read(shop.project)
     done = haop("-C", "shop", "down", "--volumes", "--yes")
     assert (done.code, "kept the discarded WAL" in done.out) == (0, True)
     assert "interrupted" not in haop("-C", "shop", "status").out
-    assert [name for name in names if (shop.project.state / name).exists()] == []
+    assert [name for name in names if (shop.project.dot_haop / name).exists()] == []
     assert stored.exists()
 
 
@@ -366,7 +366,7 @@ def test_a_series_that_ends_early_shows_what_was_measured(
 
 def test_corrupt_intent_file_is_still_read(shop: Cluster) -> None:
     for text in ("", "[]", "{}", '{"action": 1, "node": 2, "at": 3}', "\x00"):
-        (shop.project.state / "open.json").write_text(text)
+        (shop.project.dot_haop / "open.json").write_text(text)
         assert (found := intent.read(shop.project))
         assert found.node == "unknown"
 

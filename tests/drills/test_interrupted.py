@@ -68,7 +68,7 @@ class Shop:
         for node in cluster.project.spec.nodes:
             assert self._holds(node.name, content), node.name
             assert support.sql(cluster, node.name, SCHEMA, database="shop") == [], node.name
-        drills = cluster.project.state / "drills"
+        drills = cluster.project.dot_haop / "drills"
         assert not history.history(cluster.project).damaged
         assert not drills.exists() or {path.suffix for path in drills.iterdir()} <= {".json", ".gz", ".html"}
         self.assert_no_orphans()
@@ -76,8 +76,8 @@ class Shop:
     def assert_no_orphans(self) -> None:
         nodes = [node.name for node in self.cluster.project.spec.nodes]
         processes = [command for command in support.processes_in(self.cluster.project.root) if "-m haop" in command]
-        processes += [each for each in support.processes_in(self.cluster.project.state) if "node.sh" not in each]
-        servers = [f"{self.cluster.project.state}/local/{name}/data" for name in nodes]
+        processes += [each for each in support.processes_in(self.cluster.project.dot_haop) if "node.sh" not in each]
+        servers = [f"{self.cluster.project.dot_haop}/local/{name}/data" for name in nodes]
         assert sorted(server for command in processes for server in servers if server in command) == sorted(servers)
         assert len(processes) == len(nodes), processes
 

@@ -233,7 +233,7 @@ def test_no_watcher_outlives_its_script(shop, number):
 
 
 def test_session_whose_report_was_lost_is_renewed(shop):
-    state = shop.project.state / "local" / "endpoint" / "state"
+    state = shop.project.dot_haop / "local" / "endpoint" / "state"
     primary = support.primary_of(shop)
     (report,) = (path for path in state.glob("primary-?") if primary in path.read_text())
 

@@ -46,7 +46,7 @@ def await_watching(cluster: Cluster) -> None:
 def _watches(cluster: Cluster) -> bool:
     """The state file is missing if the guard has only just started."""
     try:
-        seen = json.loads((cluster.project.state / "guard" / "state.json").read_text())
+        seen = json.loads((cluster.project.dot_haop / "guard" / "state.json").read_text())
     except FileNotFoundError:
         return False
     return bool(seen["doing"] == "watches" and seen["primary"] == support.primary_of(cluster))

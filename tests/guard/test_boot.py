@@ -41,7 +41,7 @@ def crontab(shop, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setattr(systemd, "is_running", lambda: False)
     for name in ("offered", "cron", "boot.sh"):
-        (shop.project.state / "guard" / name).unlink(missing_ok=True)
+        (shop.project.dot_haop / "guard" / name).unlink(missing_ok=True)
     return fake_crontab(tmp_path)
 
 
@@ -103,7 +103,7 @@ def test_crontab_line_starts_the_guard_and_other_lines_stay(shop, crontab, haop,
     assert [haop("-C", root, "guard", "install").code for _ in range(2)] == [0, 0]
     (line,) = crontab.read_text().removeprefix(mine).splitlines()
     assert "me:top" not in line
-    assert (shop.project.state / "guard" / "boot.sh").stat().st_mode & 0o777 == 0o600
+    assert (shop.project.dot_haop / "guard" / "boot.sh").stat().st_mode & 0o777 == 0o600
     assert json.loads(haop("-C", root, "guard", "status", "--json").out)["at_boot"] == "cron"
 
     process.stop(shop.project)

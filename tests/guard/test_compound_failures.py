@@ -26,7 +26,7 @@ from tests.support import Quiet
 def guard_that_dies(cluster: Cluster, moment: str) -> Iterator[Callable[[], None]]:
     """Replace the guard with one that kills itself at `moment`; yield a function that waits for its death."""
     process.stop(cluster.project)
-    (cluster.project.state / "guard" / "state.json").unlink(missing_ok=True)
+    (cluster.project.dot_haop / "guard" / "state.json").unlink(missing_ok=True)
     primary = support.primary_of(cluster)
     argv = (sys.executable, str(Path(__file__).with_name("crashing_guard.py")), str(cluster.project.root), moment)
     with subprocess.Popen(argv, cwd=Path.cwd()) as doomed:
@@ -46,7 +46,7 @@ def guard_that_dies(cluster: Cluster, moment: str) -> Iterator[Callable[[], None
 
 def guards_primary(cluster: Cluster) -> str | None:
     """The primary according to the guard. A guard that never saw it would restart it instead of failing over."""
-    path = cluster.project.state / "guard" / "state.json"
+    path = cluster.project.dot_haop / "guard" / "state.json"
     if not path.exists():
         return None
     primary: str | None = json.loads(path.read_text())["primary"]

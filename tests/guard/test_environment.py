@@ -124,7 +124,7 @@ def test_guard_with_wrong_docker_host_is_an_error(shared, haop, folder):
 
 
 def test_status_reports_guard_of_early_release(shared, haop):
-    root, lock = str(shared.project.root), shared.project.state / "guard" / "lock"
+    root, lock = str(shared.project.root), shared.project.dot_haop / "guard" / "lock"
     start_guard(shared)
     assert guard_findings(shared) == []
     record = json.loads(lock.read_text())

@@ -62,7 +62,7 @@ def test_guard_fails_over_with_full_project_disk(runtime: str) -> None:
         before, old = process.running_guard(shop.project), support.primary_of(shop)
         await_watching(shop)
         with clients(shop) as writers:
-            filler = fill_folder(shop.project.state)
+            filler = fill_folder(shop.project.dot_haop)
             shop.runtime.kill(old)
             await_primary(shop, but=old)
             writers.await_writes()

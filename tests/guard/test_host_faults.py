@@ -105,6 +105,6 @@ def test_service_that_was_stopped_stays_stopped(shop):
 
 def test_failed_service_stays_stopped_on_a_superseded_machine(shop, monkeypatch):
     assert failed_services._may_start(shop)
-    monkeypatch.setattr(pairing, "read", lambda _: SimpleNamespace(stage=pairing.Stage.SUPERSEDED))
+    monkeypatch.setattr(pairing, "read", lambda _: SimpleNamespace(stage=pairing.Stage.DEMOTED))
     assert not failed_services._may_start(shop)
     monkeypatch.undo()

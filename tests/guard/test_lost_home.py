@@ -25,7 +25,7 @@ def await_refill(project, number):
 
 
 def boot_without_home(machine):
-    home = machine.cluster.project.home
+    home = machine.cluster.project.state_directory
     machine.power_off()
     shutil.rmtree(home)
     machine.boot()
@@ -41,7 +41,7 @@ def test_the_home_comes_back_with_its_records_until_it_is_deleted_on_purpose(fol
 
         machine.haop("guard", "resume")
         await_healthy(shop)
-        shutil.rmtree(project.home, ignore_errors=True)  # the guard writes meanwhile
+        shutil.rmtree(project.state_directory, ignore_errors=True)  # the guard writes meanwhile
         await_refill(project, 2)
         await_healthy(shop)
         stacks.docker("kill", machine.container("db1"))
@@ -49,15 +49,15 @@ def test_the_home_comes_back_with_its_records_until_it_is_deleted_on_purpose(fol
         await_healthy(shop)
 
         machine.haop("guard", "stop")
-        shutil.rmtree(project.home)
+        shutil.rmtree(project.state_directory)
         assert "haop up" in machine.await_finding("home-missing")["hint"]
         machine.haop("up")
         assert "guard failover" in {event.action for event in project.events()}
-        assert not list(project.state.glob("stale-*"))
+        assert not list(project.dot_haop.glob("stale-*"))
 
         machine.haop("down", "--volumes", "--yes")
         machine.haop("events")
-        assert not project.home.exists()
+        assert not project.state_directory.exists()
 
 
 def test_two_machines_keep_their_roles_over_boots_without_homes(folder, runtime):

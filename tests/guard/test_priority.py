@@ -42,7 +42,9 @@ def priority_of(task: int) -> tuple[object, ...]:
 
 
 def postmaster(cluster: Cluster, node: str) -> psutil.Process:
-    return psutil.Process(int((cluster.project.state / "local" / node / "data/postmaster.pid").read_text().split()[0]))
+    return psutil.Process(
+        int((cluster.project.dot_haop / "local" / node / "data/postmaster.pid").read_text().split()[0])
+    )
 
 
 def test_guard_priority_is_not_inherited(haop: Haop, shop: Cluster) -> None:

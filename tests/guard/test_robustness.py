@@ -157,11 +157,11 @@ def test_actions_without_end_leave_the_lock_to_a_waiting_command(shop, monkeypat
 def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     project, before = shop.project, process.running_guard(shop.project)
     assert before
-    shutil.rmtree(project.state / "guard")
+    shutil.rmtree(project.dot_haop / "guard")
     wait_until(lambda: process.running_guard(project), deadline=30, waiting_for="the guard to take the lock again")
     assert guard_pids(shop) == [before.pid]
     os.kill(before.pid, signal.SIGSTOP)  # so that it cannot retake the lock first
-    shutil.rmtree(project.state / "guard")
+    shutil.rmtree(project.dot_haop / "guard")
     with monkeypatch.context() as patch:  # as systemd starts one: it does not look for a guard without a lock
         patch.setattr(process, "stop", lambda _: None)
         after = process.ensure(project)
@@ -170,7 +170,7 @@ def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster, monk
     os.kill(before.pid, signal.SIGCONT)
     wait_until(lambda: guard_pids(shop) == [after.pid], deadline=30, waiting_for="one of two guards to end")
     os.kill(after.pid, signal.SIGSTOP)
-    shutil.rmtree(project.state / "guard")
+    shutil.rmtree(project.dot_haop / "guard")
     process.stop(project)
     assert not guard_pids(shop), "a guard without a lock outlived its end"
     process.ensure(project)

@@ -43,7 +43,7 @@ def test_sync_standby_is_recorded_as_unconfirmed_until_caught_up(runtime: str, h
         up(shop, Quiet())
         old, standby = support.primary_of(shop), support.standby_of(shop)
         assert not unconfirmed_standbys.names(shop.project)
-        sync_standbys, temp_file = SyncStandbys(support.streaming(shop)), shop.project.state / "guard" / "behind.new"
+        sync_standbys, temp_file = SyncStandbys(support.streaming(shop)), shop.project.dot_haop / "guard" / "behind.new"
 
         def reconcile(now: float) -> tuple[str, ...]:
             return sync_standbys.reconcile(shop.engine.observe(), now)

@@ -39,10 +39,10 @@ def test_accept_loss_after_a_killed_move_back_keeps_what_was_copied_back(haop, f
     with support.running(old), move_target(old, folder / "new") as new:
         move = ("-C", str(old.project.root), "move", "--yes")
         assert (done := haop(*move, str(new.project.root))).code == 0, done
-        away = old.project.state.rename(folder / "away")
+        away = old.project.dot_haop.rename(folder / "away")
         refused = haop("-C", str(old.project.root), "up", "--yes")
         assert (refused.code, "has moved to" in refused.err) == (2, True), refused.err
-        away.rename(old.project.state)
+        away.rename(old.project.dot_haop)
         support.sql(new, support.primary_of(new), "CREATE TABLE later AS SELECT 1 AS n")
         interrupt((*move, "--back"), _CAUGHT_UP)
         assert "accepts writes" in (refused := when_unlocked(haop, *move, "--back", "--accept-loss")).err, refused

@@ -105,7 +105,7 @@ def test_rewound_commits_are_kept_and_reported_until_any_operator_acknowledges(h
     until(lambda: any("acknowledged writes are lost" in str(each) for each in receiver.messages), "the alert")
     (wal,) = kept(haop, shop)
     assert f".haop/salvage/{wal['name']}" in message
-    assert any((shop.project.state / "salvage" / wal["name"]).glob("0*"))
+    assert any((shop.project.dot_haop / "salvage" / wal["name"]).glob("0*"))
     assert command(haop, shop, "down").code == 0
     assert lost(shop) == [message]
     assert_outcome(command(haop, shop, "up"), shop, {"commits-lost"})

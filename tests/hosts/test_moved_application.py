@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from haop.project import guard_hold, locks
-from haop.runtimes.hosts.guests import Guests
+from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker
@@ -73,7 +73,7 @@ def move_after_a_question(haop, old, root, monkeypatch):
 
 def miss_the_service(haop, stack, monkeypatch):
     with monkeypatch.context() as patched:  # as if it ran on a machine that haop cannot ask, beside a spare copy
-        patched.setattr(Guests, "states", lambda _: {"h1": False})
+        patched.setattr(HostAdoptedEndpoints, "states", lambda _: {"h1": False})
         succeed(haop, "status")
     stack.compose("stop", "db")
     assert "db is stopped on h1" in findings(haop)["addon-down"]["message"]

@@ -217,7 +217,7 @@ def test_etcd_and_patroni_require_a_client_certificate(shop: Cluster) -> None:
     places = shop.project.spec.hosts
     assert places
     ports = [places.etcd_port, places.etcd_port + 1, *(https.port_of(node) for node in shop.project.spec.nodes)]
-    without_certificate = ssl.create_default_context(cafile=str(shop.project.state / "tls" / "ca.crt"))
+    without_certificate = ssl.create_default_context(cafile=str(shop.project.dot_haop / "tls" / "ca.crt"))
     for port in ports:
         link = http.client.HTTPSConnection("127.0.0.1", port, context=without_certificate, timeout=5)
         with closing(link), pytest.raises((ssl.SSLError, ConnectionError)):

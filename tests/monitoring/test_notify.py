@@ -57,7 +57,7 @@ def test_failover_is_notified_once_to_each_receiver_with_retry(runtime: str, hao
             if shop.project.spec.guard_is_service:  # the notifier runs without it
                 gap = f"{name}: no metrics, so the state of the cluster is unknown: the guard does not answer"
             else:
-                (shop.project.state / "guard" / "state.json").write_text('{"at": "2026-01-01T00:00:00+00:00"}')
+                (shop.project.dot_haop / "guard" / "state.json").write_text('{"at": "2026-01-01T00:00:00+00:00"}')
                 up(shop, Quiet())
                 gap = f"{name}: the guard started late"
             wait_until(lambda: gap in receiver.titles(), deadline=120, waiting_for="the message about the guard")

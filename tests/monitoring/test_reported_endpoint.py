@@ -25,7 +25,9 @@ def test_report_answers_what_status_asks_of_the_endpoint(check, is_refused):
 def test_only_a_change_of_the_endpoint_brings_the_slow_checks_forward(folder, monkeypatch):
     reports, outdated = iter([{"h1": True}, {"h1": True}, {"h1": False}, {"h1": False}, {}]), []
     cluster = support.make_project(folder)
-    sampler = hosts._HostsSampler(cluster, SimpleNamespace(guests=SimpleNamespace(states=partial(next, reports))))
+    sampler = hosts._HostsSampler(
+        cluster, SimpleNamespace(adopted_endpoints=SimpleNamespace(states=partial(next, reports)))
+    )
 
     def refresh(_seconds):
         outdated.append(sampler._is_outdated)

@@ -49,7 +49,7 @@ def shop(runtime: str) -> Iterator[Cluster]:
     major = require(15, runtime)
     with support.folder() as folder, pytest.MonkeyPatch.context() as patched:
         cluster = support.make_project(folder / "shop", runtime=runtime, postgres=major)
-        tls = cluster.project.state / "tls"
+        tls = cluster.project.dot_haop / "tls"
         cluster.engine.services()
         write_legacy_certificate("ca", tls / "ca.crt", "ca")
         for node in cluster.project.spec.nodes:
@@ -78,7 +78,7 @@ def handshake(cluster: Cluster, node: str, ca: Path, *, strict: bool) -> str:
 
 
 def assert_openssl_verifies(cluster: Cluster) -> None:
-    tls = cluster.project.state / "tls"
+    tls = cluster.project.dot_haop / "tls"
     for name in ("ca", *(node.name for node in cluster.project.spec.nodes)):
         argv = (
             "openssl",
@@ -95,7 +95,7 @@ def assert_openssl_verifies(cluster: Cluster) -> None:
 
 
 def test_up_reissues_legacy_certificates_without_downtime(shop: Cluster, folder: Path) -> None:
-    tls, nodes = shop.project.state / "tls", [node.name for node in shop.project.spec.nodes]
+    tls, nodes = shop.project.dot_haop / "tls", [node.name for node in shop.project.spec.nodes]
     (trusted := folder / "ca.crt").write_bytes((tls / "ca.crt").read_bytes())
     for node in nodes:
         assert handshake(shop, node, trusted, strict=True), "the certificates are of the first versions"
@@ -119,7 +119,7 @@ def test_up_reissues_legacy_certificates_without_downtime(shop: Cluster, folder:
 
 
 def test_existing_certificates_work_without_ca_key(shop: Cluster, folder: Path) -> None:
-    tls = shop.project.state / "tls"
+    tls = shop.project.dot_haop / "tls"
     (tls / "ca.key").rename(folder / "ca.key")
     try:
         assert up(shop, Quiet()).health is Health.HEALTHY

@@ -95,7 +95,7 @@ def test_standby_with_a_placeholder_starts_without_a_primary_and_is_promoted(sho
 
 
 def test_empty_system_identifier_of_the_cluster_is_written_again(shop: Cluster) -> None:
-    standby, identity = support.standby_of(shop), shop.project.state / "local/cluster/system_identifier"
+    standby, identity = support.standby_of(shop), shop.project.dot_haop / "local/cluster/system_identifier"
     whole = identity.read_text()
     shop.runtime.stop(standby)
     identity.write_text("")

@@ -276,7 +276,7 @@ def test_secrets_missing_from_gitignore_are_found_and_fixed(folder: Path, haop: 
 
 def test_readable_secrets_are_found_and_fixed(folder: Path, haop: Haop) -> None:
     cluster = support.make_project(folder / "shop")
-    state = cluster.project.state
+    state = cluster.project.dot_haop
     folders = [state / name for name in ("secrets/db1", "local/db1/secrets", "salvage/db1-1")]
     files = [state / name for name in ("secrets/superuser_password", "local/db1/secrets/passfile", "tls/ca.key")]
     for path in folders:

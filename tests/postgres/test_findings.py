@@ -216,7 +216,7 @@ def test_interrupted_drill_is_reported_until_up(shop: Cluster) -> None:
     found = await_finding(shop, "interrupted", standby)
     assert found.message == f"interrupted: drill failover of {standby}, started at noon"
     assert "haop drill heal" in hint(found)
-    (shop.project.state / "open.json").write_text("{")
+    (shop.project.dot_haop / "open.json").write_text("{")
     assert "haop up" in hint(await_finding(shop, "interrupted", "unknown"))
     assert_up_repairs(shop)
     assert intent.read(shop.project) is None

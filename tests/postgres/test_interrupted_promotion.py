@@ -73,7 +73,7 @@ def test_standby_killed_during_promotion_is_promoted_again(shop: Cluster, script
     assert failover.execute(shop, None, ignore_event).node == standby
     assert support.sql(shop, standby, "SELECT id FROM paid") == [(1,)]
     assert timeline(shop, standby) > before
-    assert (shop.project.state / "guard" / "timeline").read_text() == str(timeline(shop, standby)), "it is complete"
+    assert (shop.project.dot_haop / "guard" / "timeline").read_text() == str(timeline(shop, standby)), "it is complete"
     is_unchecked = script == BEGUN and not recorded  # the old primary may have written on after that fork
     assert [loss.node for loss in losses.acknowledge(shop.project)] == ([old] if is_unchecked else [])
     assert up(shop, Quiet()).health is Health.HEALTHY

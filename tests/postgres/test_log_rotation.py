@@ -31,7 +31,7 @@ def shop(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 def log_files(cluster: Cluster, node: str = "db1") -> list[Path]:
     """The node's log files, newest first."""
-    found = (cluster.project.state / "local" / node).glob("log*")
+    found = (cluster.project.dot_haop / "local" / node).glob("log*")
     return sorted(path for path in found if path.suffix != ".alive")
 
 
@@ -86,7 +86,7 @@ def test_log_rotation_is_bounded_and_loses_no_entry(shop: Cluster) -> None:
 
 
 def test_symlinked_log_is_refused(shop: Cluster) -> None:
-    where = shop.project.state / "local" / "db2"
+    where = shop.project.dot_haop / "local" / "db2"
     shop.runtime.stop("db2")
     elsewhere = shop.project.root / "elsewhere"
     elsewhere.write_text("as it was\n")

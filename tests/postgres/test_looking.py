@@ -31,7 +31,7 @@ def shop() -> Iterator[Cluster]:
 @pytest.mark.parametrize("command", ["status", "metrics", "doctor", "backup list"])
 def test_looking_rewrites_no_file_of_a_service(shop: Cluster, haop: Haop, command: str) -> None:
     def stamps() -> dict[str, int]:
-        return {str(path): path.stat().st_ctime_ns for path in shop.project.state.glob("local/*/secrets/passfile")}
+        return {str(path): path.stat().st_ctime_ns for path in shop.project.dot_haop.glob("local/*/secrets/passfile")}
 
     before = stamps()
     assert any("/backup/" in path for path in before)

@@ -42,7 +42,7 @@ def test_standby_ahead_of_primary_is_reported_and_its_wal_kept(shared: Cluster) 
     found = next(finding for finding in status.observe(shared).findings if finding.node == standby)
     assert f"haop rebuild {standby}" in (found.hint or "")
     rejoin.rebuild(shared, standby, Quiet())
-    (kept,) = (shared.project.state / "salvage").glob(f"{standby}-1-*")
+    (kept,) = (shared.project.dot_haop / "salvage").glob(f"{standby}-1-*")
     assert list(kept.glob("0*"))
     losses.acknowledge(shared.project)
     assert up(shared, Quiet()).health == "healthy"
@@ -93,7 +93,7 @@ def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> No
     damage(shop, "db1")
     up(shop, Quiet())
     [gap] = [gap for event in shop.project.events() for gap in reported_gaps(event.detail or "")]
-    [kept] = (shop.project.state / "salvage").glob("db1-1-*-lost")
+    [kept] = (shop.project.dot_haop / "salvage").glob("db1-1-*-lost")
     assert json.loads((kept / "meta.json").read_text())["from_lsn"] == str(gap.begin)
     assert [path.stat().st_size for path in kept.glob("0*")] == [2**24]
     assert len(losses.acknowledge(shop.project)) == 1
@@ -101,4 +101,4 @@ def test_wal_skipped_by_crash_recovery_is_reported_and_kept(shop: Cluster) -> No
     shop.runtime.kill("db1")
     assert up(shop, Quiet()).health == "healthy"
     assert support.sql(shop, "db1", "SELECT count(*) FROM counted") == [(2,)]
-    assert [*(shop.project.state / "salvage").glob("*-lost")] == [kept]
+    assert [*(shop.project.dot_haop / "salvage").glob("*-lost")] == [kept]

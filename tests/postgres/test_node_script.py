@@ -33,7 +33,7 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
 
 
 def home(cluster: Cluster, node: str) -> Path:
-    return cluster.project.state / "local" / node
+    return cluster.project.dot_haop / "local" / node
 
 
 def start_and_decide(cluster: Cluster, node: str) -> str:
@@ -172,7 +172,7 @@ def test_rewind_killed_before_any_change_is_retried(shop: Cluster) -> None:
     shop.runtime.kill(old)
     support.promote_without_salvage(shop)
     runtime = support.local(shop)
-    real, hanging = runtime._bindir, shop.project.state / "hanging"
+    real, hanging = runtime._bindir, shop.project.dot_haop / "hanging"
     hanging.mkdir(mode=0o755)
     for program in real.iterdir():
         (hanging / program.name).symlink_to(program)
@@ -209,7 +209,7 @@ def test_discarded_wal_is_kept_before_torn_record(folder: Path, major: int) -> N
 
 def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """`sync` is faked, because a real disk cannot be made to fail on demand."""
-    old, failing = support.primary_of(shop), shop.project.state / "failing"
+    old, failing = support.primary_of(shop), shop.project.dot_haop / "failing"
     support.cut_stream(shop, support.standby_of(shop))
     support.sql(shop, old, "CREATE TABLE unflushed AS SELECT 1")
     shop.runtime.kill(old)
@@ -227,7 +227,7 @@ def test_rewound_data_that_cannot_be_flushed_are_not_started(shop: Cluster, monk
 
 def test_switchover_does_not_flush_the_whole_disk(shop: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy disk that takes seconds. `sync` is faked, so that only single files can be flushed."""
-    old, failing = support.primary_of(shop), shop.project.state / "no-syncfs"
+    old, failing = support.primary_of(shop), shop.project.dot_haop / "no-syncfs"
     failing.mkdir(mode=0o755)
     (failing / "sync").write_text('#!/bin/sh\n[ "$1" ] && [ "$1" != -f ] && exec /bin/sync "$@"\n')
     (failing / "sync").chmod(0o755)

@@ -27,7 +27,7 @@ _FOR_EVER = "DO $$ BEGIN LOOP PERFORM 1; END LOOP; END $$"
 def symlinked_data(runtime: str, folder: Path) -> Iterator[tuple[Cluster, Path]]:
     """A cluster whose primary's data directory is a symlink, and the link's target."""
     cluster = support.make_project(folder / "shop", runtime=runtime, nodes=2)
-    data = cluster.project.state / "local" / "db1" / "data"
+    data = cluster.project.dot_haop / "local" / "db1" / "data"
     with support.running(cluster):
         cluster.runtime.stop("db1")
         there = data.rename(folder / "disk")
@@ -75,7 +75,7 @@ def _pids_with_cwd(data: Path) -> list[str]:
 def data(folder: Path) -> Iterator[tuple[Cluster, Path]]:
     """A project that is not running, and the data directory of its first node."""
     cluster = support.make_project(folder / "shop")
-    data = cluster.project.state / "local" / "db1" / "data"
+    data = cluster.project.dot_haop / "local" / "db1" / "data"
     data.mkdir(parents=True)
     support.chown_to_server_user(cluster)
     yield cluster, data

@@ -191,7 +191,7 @@ def test_fence_kills_no_process_of_another_user(folder: Path) -> None:
     others.mkdir()
     server = folder / processes.SERVER  # the process name decides whether it counts as a server
     shutil.copy("/bin/sleep", server)
-    data = cluster.project.state / "local" / "db1" / "data"
+    data = cluster.project.dot_haop / "local" / "db1" / "data"
     data.parent.mkdir(parents=True)
     for path in (data.parent.parent, data.parent):
         shutil.chown(path, support.local(cluster).run_as.uid, support.local(cluster).run_as.gid)
@@ -211,7 +211,7 @@ def test_project_files_writable_by_others_are_refused(folder: Path, uid: int) ->
     """haop also searches parent directories for haop.toml, and root would kill the PIDs that are recorded there."""
     cluster = support.make_project(folder / "shop")
     root, open_to_all = cluster.project.root, folder / "open"
-    record = cluster.project.state / "processes" / "db1.json"
+    record = cluster.project.dot_haop / "processes" / "db1.json"
     (open_to_all / "work").mkdir(parents=True)
     open_to_all.chmod(0o1777)
     with subprocess.Popen(("sleep", "60")) as victim:
@@ -261,7 +261,7 @@ def test_root_drops_privileges_to_project_owner(folder: Path, other_user: dict[s
 
 def test_huge_log_file_number_does_not_block_logs(folder: Path) -> None:
     cluster = support.make_project(folder / "shop")
-    logs = cluster.project.state / "local" / "db1"
+    logs = cluster.project.dot_haop / "local" / "db1"
     logs.mkdir(parents=True)
     (logs / "log").write_text("2026-11-24 08:00:00.123 UTC [7] LOG:  ready\n")
     (logs / f"log.{10**15}").touch()

@@ -171,13 +171,13 @@ def test_root_does_not_follow_links_planted_by_server_user(
                 output = _with_timeout(lambda: _run_all_operations(cluster, "db2"), f"{what} at {path}")
             if run_as.switches:  # otherwise the same user owns the outside directory too
                 assert SECRET not in output, f"{what} at {path}"
-            shutil.rmtree(cluster.project.state / "salvage", ignore_errors=True)
+            shutil.rmtree(cluster.project.dot_haop / "salvage", ignore_errors=True)
 
 
 def _run_all_operations(cluster: Cluster, node: str) -> str:
     """Return the results, errors and collected files of all operations as one string."""
     runtime, data, results = support.local(cluster), support.streaming(cluster).data, []
-    into = cluster.project.state / "salvage"
+    into = cluster.project.dot_haop / "salvage"
 
     def lines(found: Iterator[LogLine]) -> list[LogLine]:
         return list(found)

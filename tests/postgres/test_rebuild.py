@@ -41,7 +41,7 @@ def ignore_event(event: str, node: str) -> None:
 
 def salvaged(cluster: Cluster) -> dict[str, Path]:
     """The directories in .haop/salvage, by name."""
-    return {path.name: path for path in (cluster.project.state / "salvage").glob("*")}
+    return {path.name: path for path in (cluster.project.dot_haop / "salvage").glob("*")}
 
 
 def diverge_and_fail_over(cluster: Cluster, secret: str) -> tuple[str, str]:

@@ -60,7 +60,7 @@ def test_primary_killed_in_a_checkpoint_follows_without_rewind(fresh):
         assert "nothing to rewind" in rejoin.rejoin(fresh, old, ignore_event)
         await_rows(fresh, old, rows + 1)
         assert support.sql(fresh, new, CONTROL)[0][1] == 1, "no checkpoint was forced on the primary"
-    assert not (fresh.project.state / "salvage").exists()
+    assert not (fresh.project.dot_haop / "salvage").exists()
 
 
 def test_wal_that_is_damaged_before_the_fork_needs_a_rebuild(fresh):

@@ -282,13 +282,13 @@ def test_damaged_wal_is_reported_as_missing(
     assert received <= Lsn.parse(found["missing_from_lsn"]) <= Lsn(begin)
     event = [event for event in shop.project.events() if event.action == "failover"][-1]
     assert f"{found['missing_from_lsn']} to {whole}, are missing on {standby}" in (event.detail or "")
-    before = {path.name for path in (shop.project.state / "salvage").glob("*")}
+    before = {path.name for path in (shop.project.dot_haop / "salvage").glob("*")}
     hint = next(each.hint for each in status.observe(shop).findings if each.node == old)
     assert (hint or "").endswith(f"clone it again: haop rebuild {old}"), "the hint does not advise a rejoin"
     with pytest.raises(HaopError, match="it can neither follow the primary nor be rewound"):
         rejoin.rejoin(shop, old, ignore_event)
     assert rejoin.rebuild(shop, old, support.Quiet())
-    (kept,) = [path for path in (shop.project.state / "salvage").glob("*") if path.name not in before]
+    (kept,) = [path for path in (shop.project.dot_haop / "salvage").glob("*") if path.name not in before]
     assert Lsn.parse(json.loads((kept / "meta.json").read_text())["to_lsn"]) >= whole
     assert [path.stat().st_size for path in kept.glob("0*")] == [at.segment]
 

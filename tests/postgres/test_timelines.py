@@ -43,7 +43,7 @@ def test_standby_that_missed_failover_gets_unused_timeline_id(folder: Path, runt
         cluster.runtime.kill("db2")
         assert (
             Promotions(
-                replace(cluster.project, root=folder / "none", home=None),
+                replace(cluster.project, root=folder / "none", state_directory=None),
                 support.streaming(cluster).data,
                 ["db1", "db2"],
             ).highest_timeline(cluster.engine.observe())
@@ -87,6 +87,6 @@ def test_timelines_with_same_id_are_distinguished(folder: Path, runtime: str) ->
         found = {f.code: f for f in status.observe(cluster).findings if f.node == "db2"}
         assert "haop rebuild db2" in (found["fenced"].hint or "")
         rejoin.rebuild(cluster, "db2", support.Quiet())
-        kept = [path.name for path in (cluster.project.state / "salvage").glob("db2-2-*")]
+        kept = [path.name for path in (cluster.project.dot_haop / "salvage").glob("db2-2-*")]
         assert kept, "what only it had"
         support.await_health(cluster)

@@ -57,7 +57,7 @@ def staged(history: History, folder: Path) -> Iterator[Stage]:
 
 def _data(cluster: Cluster, node: str) -> Path:
     if isinstance(cluster.runtime, LocalRuntime):
-        return cluster.project.state / "local" / node / "data"
+        return cluster.project.dot_haop / "local" / node / "data"
     inside = PurePosixPath(support.containers(cluster).stack.data)
     [mount] = [each for each in stacks.inspect(cluster, node)["Mounts"] if inside.is_relative_to(each["Destination"])]
     return Path(mount["Source"], inside.relative_to(mount["Destination"]))

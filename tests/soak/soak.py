@@ -249,7 +249,7 @@ def _is_written(written: Path) -> bool:
 
 def _outputs(stage: Stage) -> dict[str, str]:
     """What the guard and each command have printed."""
-    paths = {"guard": stage.cluster.project.state / "guard" / "log", **{path.name: path for path in stage.outputs}}
+    paths = {"guard": stage.cluster.project.dot_haop / "guard" / "log", **{path.name: path for path in stage.outputs}}
     return {name: path.read_text(errors="replace") for name, path in paths.items() if path.exists()}
 
 

@@ -49,11 +49,13 @@ def project(tmp_path, monkeypatch):
     """The folders of a Compose cluster whose state directory has a mirror."""
     monkeypatch.setattr(directory, "ROOT", tmp_path / "clusters")
     monkeypatch.setattr(os, "fsync", lambda _: None)
-    found = SimpleNamespace(state=tmp_path / ".haop", records=directory.for_cluster("0123"), mirror=tmp_path / "volume")
+    found = SimpleNamespace(
+        dot_haop=tmp_path / ".haop", records=directory.for_cluster("0123"), mirror=tmp_path / "volume"
+    )
     for folder in (found.records, found.mirror):
         (folder / "applied").mkdir(parents=True)
     directory.attach_mirror(found.records, lambda: found.mirror)
-    directory.gather(found.state, found.records)
+    directory.gather(found.dot_haop, found.records)
     return found
 
 
@@ -71,7 +73,7 @@ def test_two_writers_leave_a_whole_record_that_only_the_right_users_can_read(pro
     assert bool(record.path(project).stat().st_mode & 0o077) is not record.secret
     is_mirrored_at_once = record.durable and record.location is not Location.PROJECT
     assert record.read(project.mirror) == (record.read(project) if is_mirrored_at_once else None)
-    assert (undeclared.in_project(project.state.parent), caplog.messages) == ([], [])
+    assert (undeclared.in_project(project.dot_haop.parent), caplog.messages) == ([], [])
 
 
 @for_records()
@@ -121,20 +123,20 @@ def test_disk_without_room_for_a_new_file_takes_a_reserved_record_and_keeps_any_
 @for_records(lambda record: record.location is not Location.PROJECT)
 def test_mirror_gets_a_record_and_its_removal(project, record):
     record.write(project, value := example(record.content, 1))
-    mirror.of(project.records).catch_up()
+    mirror.containing(project.records).catch_up()
     assert record.read(project.mirror) == value
     record.remove(project)
-    assert [each for each in (project.records, project.state, project.mirror) if record.exists(each)] == []
+    assert [each for each in (project.records, project.dot_haop, project.mirror) if record.exists(each)] == []
 
 
 @for_records(lambda record: record.deleted is not Deleted.WITH_CONFIGURATION)
 def test_record_outlasts_its_state_directory_and_returns_into_the_next_one(project, record):
     record.write(project, value := example(record.content, 1))
-    directory.delete(project.records, project.state)
-    assert (record.read(project.state), project.records.exists()) == (value, False)
+    directory.delete(project.records, project.dot_haop)
+    assert (record.read(project.dot_haop), project.records.exists()) == (value, False)
 
     (project.records / "applied").mkdir(parents=True)
-    directory.gather(project.state, project.records)
+    directory.gather(project.dot_haop, project.records)
     assert record.read(project) == value
 
 
@@ -161,17 +163,17 @@ def test_locks_logs_and_spare_files_are_not_mirrored(project):
     for name in ("lock", "guard/acting", "guard/claims/db1", "guard/log", "guard/last.new", "guard/last"):
         (project.records / name).parent.mkdir(exist_ok=True)
         (project.records / name).write_text("db1")
-    mirror.of(project.records).catch_up()
+    mirror.containing(project.records).catch_up()
     assert {path.name for path in project.mirror.rglob("*") if path.is_file()} == {"gathered", "last"}
 
 
 def test_undeclared_files_are_found(project):
-    planted = [project.state / "notes.new", project.state / "secrets/token", project.records / "guard/other.json"]
+    planted = [project.dot_haop / "notes.new", project.dot_haop / "secrets/token", project.records / "guard/other.json"]
     planted.append(project.records / "hosts.json")  # it is declared for `.haop`
     for path in planted:
         path.parent.mkdir(exist_ok=True)
         path.touch()
-    assert undeclared.in_project(project.state.parent) == planted
+    assert undeclared.in_project(project.dot_haop.parent) == planted
 
 
 def test_each_declaration_in_the_source_is_found_and_has_a_path_of_its_own():

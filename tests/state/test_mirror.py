@@ -63,10 +63,10 @@ def test_the_removal_of_a_record_is_followed_but_not_that_of_the_home(home):
     for name in ("a", "b"):
         (home / name).write_text(name)
     (home / "link").symlink_to(home / "a")
-    with mirror.of(home).in_use():
+    with mirror.containing(home).in_use():
         (home / "a").unlink()
     assert mirrored(home) == {"b": b"b"}
-    with mirror.of(home).in_use():
+    with mirror.containing(home).in_use():
         shutil.rmtree(home)
         assert shell(home, "await_commands -n") == 1
     assert mirrored(home) == {"b": b"b"}
@@ -92,7 +92,7 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
 
     (home / "last").write_text("db1")
     monkeypatch.setattr(shutil, "copyfileobj", overtaken)
-    mirror.of(home).catch_up()
+    mirror.containing(home).catch_up()
     assert mirrored(home) == {"last": b"db2"}
 
 
@@ -117,7 +117,7 @@ def test_old_wal_leaves_the_servers_room(home, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=2**29))
     (home / "segment").write_bytes(bytes(2**21))
     (home / "last").write_text("db1")
-    mirror.of(home).catch_up()
+    mirror.containing(home).catch_up()
     assert [*mirrored(home)] == ["last"]
 
 

@@ -19,7 +19,7 @@ from tests import support
     (Stage.SOURCE, True, {"db1", "db2", "endpoint"}),
     (Stage.SOURCE, False, {"db1", "db2", "backup", "endpoint"}),
     (Stage.YIELDED, False, {"endpoint"}),
-    (Stage.SUPERSEDED, False, {"endpoint"}),
+    (Stage.DEMOTED, False, {"endpoint"}),
 ])  # fmt: skip
 def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(
     folder, monkeypatch, stage, is_replaced, expected
@@ -31,7 +31,7 @@ def test_only_the_machine_that_takes_the_writes_starts_nodes_and_backups(
     names = ("db1", "db2", "backup", "endpoint")
     cluster = SimpleNamespace(
         project=project,
-        services=lambda: {name: SimpleNamespace(name=name, supervises=False, is_guest=False) for name in names},
+        services=lambda: {name: SimpleNamespace(name=name, supervises=False, is_adopted=False) for name in names},
         may_be_primary=lambda name: name == "db1",
         runtime=Mock(state=lambda _: ServiceState(State.STOPPED), start=lambda each: started.add(each.name)),
     )

@@ -35,9 +35,9 @@ def _line(number: int, action: str = "up") -> str:
 
 def test_recent_events_are_read_without_scanning_the_file(tmp_path: Path) -> None:
     project = _project(tmp_path)
-    project.state.mkdir()
+    project.dot_haop.mkdir()
     count = 50_000
-    with (project.state / EVENTS.name).open("w") as file:
+    with (project.dot_haop / EVENTS.name).open("w") as file:
         file.writelines(_line(number, "guard sync" if number % 10 == 0 else "up") for number in range(count))
         file.write('{"at": "2026-')  # a crash cut it short
     before = bytes_read()
@@ -59,7 +59,7 @@ def test_audit_trail_is_bounded_and_retains_failovers(tmp_path: Path, monkeypatc
             "guard failover" if number % 100 == 0 else "drill failover kill" if number % 100 == 50 else "guard sync"
         )
         project.record(action, "done", at=_START + timedelta(seconds=number), detail=f"number {number}")
-    assert sum(file.stat().st_size for file in project.state.glob("events.jsonl*")) < 60_000
+    assert sum(file.stat().st_size for file in project.dot_haop.glob("events.jsonl*")) < 60_000
     details = [event.detail for event in project.events()]
     assert {f"number {number}" for number in range(0, 2000, 50)} <= {*details}
     assert len(details) == len({*details}), "no event is listed twice"
@@ -71,8 +71,8 @@ def test_audit_trail_is_bounded_and_retains_failovers(tmp_path: Path, monkeypatc
 def test_interrupted_rotation_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_log, "LIMIT", 1000)
     project = _project(tmp_path)
-    kept, last = (project.state / f"{EVENTS.name}.{number}" for number in (2, 1))
-    project.state.mkdir()
+    kept, last = (project.dot_haop / f"{EVENTS.name}.{number}" for number in (2, 1))
+    project.dot_haop.mkdir()
     for file in (kept, last):  # the important events are already retained; the rotated file was to be replaced next
         file.write_text(_line(1, "failover"))
     for number in range(2, 12):

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from haop.backup.choice import Scan, Target, choose, route, wal_run
+from haop.backup.choice import Scan, Target, choose, find_route, wal_run
 from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
 from haop.backup.repository import Lineage, Repository, active_lineages, likely_production, parse, parse_health
@@ -79,7 +79,7 @@ def at(hour: float) -> Target:
 
 
 def restore_route(found, target):
-    return route(found, target, NOW + timedelta(hours=20))
+    return find_route(found, target, NOW + timedelta(hours=20))
 
 
 def restored_at(hour, timeline, left, *entries):
@@ -338,9 +338,9 @@ def test_retention_keeps_parents_and_the_whole_recovery_window(
 
 def test_after_damaged_data_a_restore_prefers_the_backup_that_passed_if_its_wal_reaches_as_far() -> None:
     found = repository(f"text tried {CHANGES}", f"text unsound {LAST}", *segments(2, [5]))
-    path = route(found, Target(), NOW)
+    path = find_route(found, Target(), NOW)
     assert [(each.id, each.suspect) for each in path.backups] == [(CHANGES, False), (LAST, True), (FIRST, False)]
-    assert route(found, Target(is_test=True), NOW).backups[0].id == LAST
+    assert find_route(found, Target(is_test=True), NOW).backups[0].id == LAST
     passed = path.backups[0]
     wal = wal_run(found, path.history, passed.start)
     assert choose(found, path, passed, wal, Scan(stop=Lsn(9 * SIZE), end=Lsn(9 * SIZE + 8))).backup == passed

@@ -51,7 +51,9 @@ def test_image_that_is_gone_is_known_by_its_id():
 
 def project_in(folder):
     node = SimpleNamespace(name="db1")
-    return SimpleNamespace(home=None, records=folder, spec=MagicMock(nodes=[node], layout=Mock(data="/data")))
+    return SimpleNamespace(
+        state_directory=None, records=folder, spec=MagicMock(nodes=[node], layout=Mock(data="/data"))
+    )
 
 
 def test_node_is_observed_although_its_container_or_the_name_of_its_image_cannot_be_restored(tmp_path):
@@ -66,7 +68,9 @@ def test_node_is_observed_although_its_container_or_the_name_of_its_image_cannot
 
 
 def test_placeholder_gets_no_variable_of_the_services(tmp_path, monkeypatch):
-    monkeypatch.setattr(definitions, "of", lambda *_: {"config": {"Image": "pg:17", "Env": ["PASSWORD=hidden"]}})
+    monkeypatch.setattr(
+        definitions, "from_inspection", lambda *_: {"config": {"Image": "pg:17", "Env": ["PASSWORD=hidden"]}}
+    )
     containers = MagicMock()
 
     ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock()).start_placeholders()
@@ -77,7 +81,7 @@ def test_placeholder_gets_no_variable_of_the_services(tmp_path, monkeypatch):
 
 def test_kept_definition_is_used_only_while_a_placeholder_exists(tmp_path, monkeypatch):
     definition = {"config": {"Image": "pg:17"}}
-    monkeypatch.setattr(definitions, "of", lambda *_: definition)
+    monkeypatch.setattr(definitions, "from_inspection", lambda *_: definition)
     monkeypatch.setattr(definitions, "create", create := Mock())
     containers = MagicMock()
     creator = ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock())

@@ -25,7 +25,7 @@ def test_only_a_higher_term_that_takes_writes_fences(ours, theirs):
     assert not after.stage.claims_writes if theirs.claims_writes else after == own
 
 
-@pytest.mark.parametrize(("is_lossless", "stage"), [(True, Stage.FOLLOWER), (False, Stage.SUPERSEDED)])
+@pytest.mark.parametrize(("is_lossless", "stage"), [(True, Stage.FOLLOWER), (False, Stage.DEMOTED)])
 def test_cluster_that_has_yielded_follows_only_if_its_last_record_has_arrived(is_lossless, stage):
     theirs = Report(stage=Stage.SOURCE, term=1, is_lossless=is_lossless)
     assert roles.after_contact(Pairing(stage=Stage.YIELDED, peer="other"), theirs).stage is stage
@@ -122,9 +122,11 @@ def test_other_forms_of_a_source_are_refused_and_not_repeated(url):
 
 def test_a_follower_that_was_never_applied_has_no_data_whatever_its_adopted_folder_suggests(tmp_path):
     cluster = Mock(
-        project=SimpleNamespace(home=tmp_path / "home", records=tmp_path / ".haop", spec=Mock(nodes=[Mock()]))
+        project=SimpleNamespace(
+            state_directory=tmp_path / "home", records=tmp_path / ".haop", spec=Mock(nodes=[Mock()])
+        )
     )
     assert not divergence.is_other_database(cluster, "7")
     cluster.engine.role_on_disk.assert_not_called()  # it needs stack/, which is not rendered yet
-    cluster.project.records = cluster.project.home
+    cluster.project.records = cluster.project.state_directory
     assert divergence.has_data(cluster)

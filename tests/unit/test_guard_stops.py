@@ -27,7 +27,9 @@ class SlowDocker:
 @pytest.fixture
 def stopped(tmp_path, monkeypatch):
     docker, nodes = SlowDocker(), [SimpleNamespace(name=name) for name in ("db1", "db2")]
-    project = SimpleNamespace(is_home_lost=False, records=tmp_path / ".haop", spec=SimpleNamespace(nodes=nodes))
+    project = SimpleNamespace(
+        is_state_directory_lost=False, records=tmp_path / ".haop", spec=SimpleNamespace(nodes=nodes)
+    )
     guard_hold.prepare(project)
     guard_hold.pause(project, None, PAUSE_STOPPED)
     monkeypatch.setattr(stops, "time", SimpleNamespace(monotonic=lambda: docker.now))

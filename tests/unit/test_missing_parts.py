@@ -8,8 +8,8 @@ import pytest
 from haop.cluster import adopted_volume
 from haop.cluster.missing_resources import explained
 from haop.errors import Refused
+from haop.model.docker_resource import DockerResource, Kind
 from haop.model.finding import Finding, Severity
-from haop.model.part import Kind, Part
 from haop.model.service import ServiceState, State
 from haop.project import find
 
@@ -17,7 +17,7 @@ SPEC = SimpleNamespace(
     nodes=[SimpleNamespace(name="db1")],
     application=SimpleNamespace(sidecars={"endpoint"}, endpoint_volume="haop-endpoint-shop"),
 )
-CONTAINER, VOLUME = Part(Kind.CONTAINER, "c"), Part(Kind.VOLUME, "v")
+CONTAINER, VOLUME = DockerResource(Kind.CONTAINER, "c"), DockerResource(Kind.VOLUME, "v")
 UP = "create what is missing: haop up"
 
 
@@ -46,7 +46,9 @@ def test_failover_is_advised_only_if_the_primary_has_no_data(state, hint):
 
 @pytest.mark.parametrize(("volume", "hint"), [("shop_haop-empty", "its own"), ("haop-endpoint-shop", UP)])
 def test_adopted_service_needs_haop_only_for_its_files(volume, hint):
-    (down,) = explained(SPEC, None, [finding("addon-down", "endpoint")], {"endpoint": {Part(Kind.VOLUME, volume)}})
+    (down,) = explained(
+        SPEC, None, [finding("addon-down", "endpoint")], {"endpoint": {DockerResource(Kind.VOLUME, volume)}}
+    )
     assert down.hint == hint
 
 

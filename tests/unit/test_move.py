@@ -93,7 +93,7 @@ def test_a_moved_service_is_missed_only_if_no_node_has_its_session(containers, s
 
     cluster = SimpleNamespace(
         project=SimpleNamespace(spec=SimpleNamespace(application=SimpleNamespace(service="db"))),
-        runtime=SimpleNamespace(guests=SimpleNamespace(states=lambda: containers)),
+        runtime=SimpleNamespace(adopted_endpoints=SimpleNamespace(states=lambda: containers)),
         connected=connected,
     )
     status = SimpleNamespace(reachable=[SimpleNamespace(name=name) for name in ("db3", "db4")])

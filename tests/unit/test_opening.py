@@ -65,10 +65,10 @@ def started(folder, monkeypatch):
         texts = files(name, f"id-{name}")
         project = write_project(folder / name, {**texts, CONFIG: texts[CONFIG] + more})
         applied.stage(project, dict)
-        applied.publish(project.home / "applied" / "project", applied.staged(project), private=True)
-        (project.home / "name").write_text(name)
+        applied.publish(project.state_directory / "applied" / "project", applied.staged(project), private=True)
+        (project.state_directory / "name").write_text(name)
         migration.run(project, project.root)
-        (project.home / "guard" / "lock").touch()
+        (project.state_directory / "guard" / "lock").touch()
         return project.root
 
     return start
@@ -168,13 +168,13 @@ def test_own_edit_neither_applies_nor_drops_an_edit_of_the_user(started):
 
 def test_records_of_a_backup_are_set_aside(started):
     project = load(started("shop"))
-    (project.state / "guard").unlink()
-    (project.state / "guard").mkdir()
-    (project.state / "guard" / "pause.json").write_text("{}")
-    (project.state / "moved.json").write_text('{"to": "/hosts", "primary": "db1", "last": "0/1"}')
+    (project.dot_haop / "guard").unlink()
+    (project.dot_haop / "guard").mkdir()
+    (project.dot_haop / "guard" / "pause.json").write_text("{}")
+    (project.dot_haop / "moved.json").write_text('{"to": "/hosts", "primary": "db1", "last": "0/1"}')
     migration.run(project)
     assert ((project.records / "guard" / "pause.json").exists(), moved.departure(project)) == (False, None)
-    assert len([*project.state.glob("stale-*/guard/pause.json")]) == 1
+    assert len([*project.dot_haop.glob("stale-*/guard/pause.json")]) == 1
 
 
 def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, folder):
@@ -185,5 +185,5 @@ def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, fold
     moved.set_departure(project, departure := Departure("/hosts", "db1", "0/1"))
     migration.run(load(copy))
     migration.run(project, project.root)
-    shutil.rmtree(project.state)
+    shutil.rmtree(project.dot_haop)
     assert moved.departure(load(copy)) == moved.departure(load(project.root)) == departure

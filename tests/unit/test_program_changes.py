@@ -35,7 +35,7 @@ def test_changed_program_is_reported_with_its_former_value(folder: Path) -> None
 def test_unreadable_record_reports_no_change(folder: Path) -> None:
     project = support.make_project(folder / "shop").project
     for text in ("", "[]", '{"programs": 3, "by": "x", "at": "y"}'):
-        (project.state / "programs.json").write_text(text)
+        (project.dot_haop / "programs.json").write_text(text)
         assert render.changed_programs(project) == ()
 
 

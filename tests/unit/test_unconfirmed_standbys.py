@@ -31,7 +31,7 @@ def shop(tmp_path: Path) -> Project:
 
 
 def path(project: Project) -> Path:
-    return project.state / "guard" / "behind.json"
+    return project.dot_haop / "guard" / "behind.json"
 
 
 def test_standby_is_unconfirmed_until_confirmed(shop: Project) -> None:

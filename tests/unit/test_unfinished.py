@@ -41,7 +41,7 @@ def shared(tmp_path_factory):
 def project(shared):
     yield shared
     for name in (*FILES, "open.json"):
-        (shared.state / name).unlink(missing_ok=True)
+        (shared.dot_haop / name).unlink(missing_ok=True)
 
 
 def begin_upgrade(project, phase, *, after=18):
@@ -118,8 +118,8 @@ def test_adoption_that_has_moved_the_data_is_completed_by_adopt_and_not_by_up(pr
 @pytest.mark.parametrize("damage", DAMAGE, ids=range(len(DAMAGE)))
 @pytest.mark.parametrize("name", FILES)
 def test_damaged_record_is_one_clear_error(project, haop, name, damage):
-    project.state.mkdir(exist_ok=True)
-    (project.state / name).write_bytes(damage)
+    project.dot_haop.mkdir(exist_ok=True)
+    (project.dot_haop / name).write_bytes(damage)
     done = haop("-C", str(project.root), "up")
     assert (done.code, done.err.count("error:")) == (2, 1)
     assert f"{name} is damaged" in " ".join(done.err.split())
@@ -127,12 +127,12 @@ def test_damaged_record_is_one_clear_error(project, haop, name, damage):
 
 
 def test_records_of_earlier_releases_open(project):
-    project.state.mkdir(exist_ok=True)
-    (project.state / "upgrade-minor.json").write_text('[["shop", 100]]')
+    project.dot_haop.mkdir(exist_ok=True)
+    (project.dot_haop / "upgrade-minor.json").write_text('[["shop", 100]]')
     programs = {"postgres": 16, "image": None, "bindir": None}
     old = {"phase": "done", "before": programs, "after": programs | {"postgres": 17}, "primary": "db1"}
     old |= {"by_dump": False, "update_extensions": True, "started_at": None, "has_returned": False}
-    (project.state / "upgrade.json").write_text(json.dumps(old))
+    (project.dot_haop / "upgrade.json").write_text(json.dumps(old))
     assert upgrade.read_minor(project) == {("shop", 100)}
     assert upgrade.read(project).unused_data == "the data of PostgreSQL 16"
 

@@ -89,9 +89,9 @@ def test_cluster_fails_over_after_the_rehearsal_and_after_the_upgrade_and_frees_
             ledger.await_write()
         await_healthy(new)
         ledger.assert_whole(cluster)
-        assert len([*(cluster.project.state / "local").glob("*/postgres-16/data/PG_VERSION")]) == 3
+        assert len([*(cluster.project.dot_haop / "local").glob("*/postgres-16/data/PG_VERSION")]) == 3
         assert "haop upgrade --finish" in haop(cluster, "upgrade", *to(runtime, 19), "--yes", code=2).stderr
         upgrade(cluster, "--finish")
-        assert not [*(cluster.project.state / "local").glob("*/postgres-16")]
+        assert not [*(cluster.project.dot_haop / "local").glob("*/postgres-16")]
         assert not records.read(cluster.project)
         assert "no data of an older version" in haop(cluster, "upgrade", "--back", "--yes", code=2).stderr

@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from haop.docker.base_image import Lineage
+from haop.docker.base_image import ImageHistory
 from haop.system.files import shipped
 from haop.upgrade.records import Programs
 from tests import support
@@ -174,8 +174,8 @@ def test_floating_tag_with_another_order_forgets_no_index(registry, floating):
 def test_own_steps_of_an_image_begin_where_its_lineage_expects(folder_name):
     stage = (shipped("compose") / folder_name / "Dockerfile").read_text().rpartition("FROM $BASE")[2]
     steps = tuple(line for line in stage.splitlines()[1:] if not line.startswith("#"))
-    base = Lineage(("a",), ("ADD", "USER 0", "RUN make"))
-    assert Lineage(("a", "b"), base.steps + steps).is_built_on(base)
+    base = ImageHistory(("a",), ("ADD", "USER 0", "RUN make"))
+    assert ImageHistory(("a", "b"), base.steps + steps).is_built_on(base)
 
 
 @pytest.mark.timeout(1200)  # it builds Patroni's image twice

@@ -135,4 +135,4 @@ def test_dump_into_the_same_version_gives_a_locale_that_knows_unicode_and_has_a_
     upgrade(shop, "--back")
     assert sql(shop, question) == [("'¿vienes':1", 150)]
     upgrade(shop, "--finish")
-    assert not [*(shop.project.state / "local").glob("*/postgres-17*")]
+    assert not [*(shop.project.dot_haop / "local").glob("*/postgres-17*")]

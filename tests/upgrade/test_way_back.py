@@ -97,5 +97,5 @@ def test_return_needs_the_old_data_but_no_healthy_database(upgraded):
     file = upgraded.project.stack / "postgresql.conf"
     file.write_text(edited := f"{file.read_text()}# mine\n")
     assert upgrade(upgraded, "--back")["postgres"] == 16
-    assert [each.read_text() for each in upgraded.project.state.glob("edited-*/postgresql.conf")] == [edited]
+    assert [each.read_text() for each in upgraded.project.dot_haop.glob("edited-*/postgresql.conf")] == [edited]
     assert sql(upgraded, "TABLE orders") == [(1,)]

@@ -72,7 +72,7 @@ def list_backups(
     from haop.cli.output import backup as results
 
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
-    for finding in commands.keep_findings(cluster.project.spec):
+    for finding in commands.retention_findings(cluster.project.spec):
         Terminal().warn(finding.message, finding.hint)
     if offsite:
         show(results.offsite(commands.offsite_contents(cluster)), as_json)
@@ -165,7 +165,7 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
 
     cluster = open_cluster(ctx)
     services = BackupService.all_of(cluster)
-    if findings := commands.keep_findings(cluster.project.spec):
+    if findings := commands.retention_findings(cluster.project.spec):
         Terminal().warn(findings[0].message, findings[0].hint)
         return
     removed = commands.prune(services, ask)

@@ -3,7 +3,7 @@
 import re
 from functools import partial
 
-from haop.backup.commands import keep_findings
+from haop.backup.commands import retention_findings
 from haop.cluster import orphans
 from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
@@ -139,7 +139,7 @@ def orphan_services(facts: Facts) -> Results:
 @_check("backup-keep-ambiguous")
 def keep_ambiguous(facts: Facts) -> Results:
     """A retention with the unit `m`."""
-    yield from keep_findings(facts.spec)
+    yield from retention_findings(facts.spec)
 
 
 @_check("up-refused")

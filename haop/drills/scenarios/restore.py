@@ -37,7 +37,7 @@ class Restore(Drill):
     def unsupported_reason(self, cluster: Cluster) -> str | None:
         """Without a backup there is nothing to restore."""
         try:
-            choice.route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now())
+            choice.find_route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now())
         except Refused as error:
             return error.message
         return None
@@ -81,9 +81,9 @@ def _restore_and_verify(stage: Stage) -> Restoration:
 def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
     """Restore a copy; returns the id of the newest backup, a description of any damage, and the clients' rows."""
     service = BackupService.of(stage.cluster)
-    newest = choice.route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
+    newest = choice.find_route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
     try:
-        recovery = Recovery.of_running(stage.cluster, target, NO_PROGRESS)
+        recovery = Recovery.plan_for_running(stage.cluster, target, NO_PROGRESS)
         database = stage.cluster.project.spec.database
         found = recovery.audit(database, queries.ROWS, lambda event: stage.note(event, stage.target))
     except HaopError as error:

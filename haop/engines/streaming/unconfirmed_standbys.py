@@ -161,7 +161,7 @@ def forget(project: Project) -> None:
         HaopError: it cannot be removed.
     """
     path = UNCONFIRMED_STANDBYS.path(project)
-    if not (path.exists() or project.is_home_lost):
+    if not (path.exists() or project.is_state_directory_lost):
         return
     try:
         UNCONFIRMED_STANDBYS.remove(project)

@@ -71,7 +71,7 @@ class Lease:
                 return
             if stage is Stage.SOURCE:
                 stopping.undo(project, starts=True)
-            elif stage in {Stage.FOLLOWER, Stage.SUPERSEDED} and not self._is_retired:
+            elif stage in {Stage.FOLLOWER, Stage.DEMOTED} and not self._is_retired:
                 if synced_mounts.active(project) or stopping.stopped_services(project):
                     stopping.retire(project)
                 self._is_retired = True

@@ -11,7 +11,7 @@ from haop.application import compose_project, logins, override_record, override_
 from haop.application.override import Override
 from haop.cluster import Cluster
 from haop.docker import volumes
-from haop.docker.containers import GUEST, Containers
+from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
 from haop.file_sync import findings, sync_status
@@ -127,7 +127,7 @@ class Stack:
                 yield from self._path(file, "Compose")
 
     def _of_override(self, config: Mapping[str, Any]) -> Iterator[Problem]:
-        named = config["services"].get(self._lines.service, {}).get("labels", {}).get(GUEST)
+        named = config["services"].get(self._lines.service, {}).get("labels", {}).get(ADOPTED_SERVICE_OF)
         if named != self._cluster:
             fault = f"lead to the cluster {named}" if named else "are missing"
             hint = f"write them again: {follow_command(self._own)} --files"

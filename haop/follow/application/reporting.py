@@ -12,7 +12,7 @@ from haop.application.declared import PROJECT, Site
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.docker import other_project
-from haop.docker.containers import GUEST, Containers
+from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
 from haop.file_sync.records import SyncedMounts
@@ -62,7 +62,10 @@ def observe(
         data_mounts.containers_of(docker, site),
         key=lambda each: (other_project.runs(each), each["Created"], each["Id"]),
     ):
-        if GUEST not in container["Labels"] and (name := container["Labels"][data_mounts.SERVICE]) != lines.service:
+        if (
+            ADOPTED_SERVICE_OF not in container["Labels"]
+            and (name := container["Labels"][data_mounts.SERVICE]) != lines.service
+        ):
             containers[name] = container
     names = {**(copied.images if copied else {}), **{each.name: each.image.name for each in earlier}}
     found = [_not_running(docker, site, service, name) for service, name in names.items() if service not in containers]

@@ -112,7 +112,7 @@ class Sidecar:
         return self.keys
 
     @property
-    def guest_of(self) -> str | None:
+    def adopted_service(self) -> str | None:
         """The service of another Compose project that this sidecar runs as; that project manages its container."""
         return None
 

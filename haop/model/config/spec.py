@@ -259,7 +259,7 @@ class ClusterSpec:
             volumes={node.name: node.volume for node in self.nodes if node.volume},
             service=endpoint.service,
             stops_nodes=endpoint.stop_with_stack,
-            sidecars=frozenset(name for name, sidecar in self.sidecars.items() if sidecar.guest_of),
+            sidecars=frozenset(name for name, sidecar in self.sidecars.items() if sidecar.adopted_service),
             hosts_endpoint=self._hosts_endpoint,
             endpoint_volume=endpoint_volume_of(self.name),
         )
@@ -272,7 +272,7 @@ class ClusterSpec:
     @property
     def own_sidecars(self) -> tuple[str, ...]:
         """The sidecars that haop's own stack runs."""
-        return tuple(name for name, sidecar in self.sidecars.items() if not sidecar.guest_of)
+        return tuple(name for name, sidecar in self.sidecars.items() if not sidecar.adopted_service)
 
     @property
     def all_sidecars(self) -> Mapping[str, Sidecar]:

@@ -34,8 +34,11 @@ def take_over(project: Project, image: str) -> None:
     from haop.docker.containers import Containers  # noqa: PLC0415 - see above
     from haop.docker.helpers import run_isolated  # noqa: PLC0415 - see above
 
-    assert project.home
-    containers, folders = Containers(project.spec.name, project.home.name), {str(project.home): "/home/cluster"}
+    assert project.state_directory
+    containers, folders = (
+        Containers(project.spec.name, project.state_directory.name),
+        {str(project.state_directory): "/home/cluster"},
+    )
     if containers.volume_exists(RECORDS_VOLUME):
         folders[f"{project.spec.name}_{RECORDS_VOLUME}"] = "/home/mirror"
     for _ in run_isolated(

@@ -40,18 +40,18 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
 
     In the bundle, the text `hba` precedes the rules of `pg_hba.conf`.
     """
-    state_file.make_folder(SECRETS_FOLDER.path(project.state), mode=0o700)
+    state_file.make_folder(SECRETS_FOLDER.path(project.dot_haop), mode=0o700)
     for service in services.values():
         _write_secrets(SERVICE_SECRETS.named(service.name).path(project), service)
         if project.placement.no_home:  # else apply.sh creates it
             for name in service.folders:
-                (project.state / name).mkdir(exist_ok=True)
-                (project.state / name).chmod(0o755)  # whatever the umask is: the container's user is another one
+                (project.dot_haop / name).mkdir(exist_ok=True)
+                (project.dot_haop / name).chmod(0o755)  # whatever the umask is: the container's user is another one
     content = _pack(_files_by_folder(project, hba))
     scripts = project.spec.compose.init_scripts
     variables = {
         "HAOP_BUNDLE": hashlib.sha256(content).hexdigest(),
-        "HAOP_DOCKER_SOCKET": owner_and_mode(Path(project.placement.socket)),
+        "HAOP_DOCKER_SOCKET": group_and_mode(Path(project.placement.socket)),
         "HAOP_INIT_SCRIPTS": _metadata_digest(project.root / scripts) if scripts else "",
     }
     text = "".join(f"{name}={value}\n" for name, value in variables.items())
@@ -108,7 +108,7 @@ def _pack(folders: Mapping[str, Files]) -> bytes:
     return buffer.getvalue()
 
 
-def owner_and_mode(socket: Path) -> str:
+def group_and_mode(socket: Path) -> str:
     """Return `GID:MODE` for a folder that exactly the users of Docker's socket may enter.
 
     It applies to the state directories.

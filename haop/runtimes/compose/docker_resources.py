@@ -12,7 +12,7 @@ from typing import Any
 from haop.docker import images, volumes
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
-from haop.model.part import Kind, Part
+from haop.model.docker_resource import DockerResource, Kind
 from haop.model.service import Service
 from haop.project import Project, claims
 from haop.runtimes.base import Step
@@ -45,7 +45,7 @@ def delete_record(project: Project) -> None:
     DOCKER_RESOURCES.remove(project)
 
 
-def find_missing(project: Project, containers: Containers, networks: Sequence[str]) -> dict[str, set[Part]]:
+def find_missing(project: Project, containers: Containers, networks: Sequence[str]) -> dict[str, set[DockerResource]]:
     """Return the recorded Docker resources and the `networks` that no longer exist, by service.
 
     While nothing is missing, this costs two listings.
@@ -60,7 +60,7 @@ def find_missing(project: Project, containers: Containers, networks: Sequence[st
         }
     if not containers.have_networks(*networks):  # a stopped container still names a network that is gone
         for node in project.spec.nodes:
-            maybe_removed.setdefault(node.name, set()).update(Part(Kind.NETWORK, name) for name in networks)
+            maybe_removed.setdefault(node.name, set()).update(DockerResource(Kind.NETWORK, name) for name in networks)
     removed = {resource for resource in set().union(*maybe_removed.values()) if not _exists(containers, resource)}
     return {service: resources & removed for service, resources in maybe_removed.items() if resources & removed}
 
@@ -73,7 +73,7 @@ def restore_images(stack: Stack, services: Mapping[str, Service], step: Step) ->
     containers = stack.containers
     for name, resources in _list_in_use(stack.project, containers).items():
         service = services.get(name)
-        if not service or service.is_guest or any(resource.kind is Kind.IMAGE for resource in resources):
+        if not service or service.is_adopted or any(resource.kind is Kind.IMAGE for resource in resources):
             continue
         if not (container := containers.inspect(name)) or images.name_of(container["Config"]) != service.image:
             continue
@@ -104,7 +104,7 @@ def restore_networks(stack: Stack, services: Mapping[str, Service], networks: Se
             and container["State"]["Status"] == "running"
             and spec.name not in container["NetworkSettings"]["Networks"]
         ):
-            containers.connect(name, spec.name, [spec.sidecars[name].guest_of or name, *service.aliases])
+            containers.connect(name, spec.name, [spec.sidecars[name].adopted_service or name, *service.aliases])
             if spec.sidecars[name].leads_to:  # the sessions of its clients would hang on its former address
                 with claims.claim(stack.project, [name]):
                     containers.kill(name)
@@ -115,16 +115,16 @@ def _service_names(project: Project) -> set[str]:
     return {APPLY, *(node.name for node in project.spec.nodes), *project.spec.sidecars}
 
 
-def _read_record(project: Project) -> dict[str, set[Part]]:
+def _read_record(project: Project) -> dict[str, set[DockerResource]]:
     """Return the recorded Docker resources, by service; none if the record is missing or damaged."""
     with suppress(ValueError):  # `haop up` writes it again
         document = DOCKER_RESOURCES.read(project) or {}
         services = document.keys() & _service_names(project)
-        return {service: {Part(Kind(kind), name) for kind, name in document[service]} for service in services}
+        return {service: {DockerResource(Kind(kind), name) for kind, name in document[service]} for service in services}
     return {}
 
 
-def _list_in_use(project: Project, containers: Containers) -> dict[str, set[Part]]:
+def _list_in_use(project: Project, containers: Containers) -> dict[str, set[DockerResource]]:
     """Return the Docker resources of each service that has a container."""
     labels = [f"{IDENTITY}={containers.identity}", f"{_ONE_OFF_LABEL}=False"]
     with translate_errors("list containers"):
@@ -135,24 +135,24 @@ def _list_in_use(project: Project, containers: Containers) -> dict[str, set[Part
         if service in _service_names(project):
             in_use[service] = _container_and_volumes(container["Names"][0], container)
             if not container["Image"].startswith("sha256:"):  # Docker lists the ID once the name has left that image
-                in_use[service].add(Part(Kind.IMAGE, container["Image"]))
+                in_use[service].add(DockerResource(Kind.IMAGE, container["Image"]))
     for service in project.spec.application.sidecars:  # the application's project provides its image
         if adopted := containers.inspect(service):
             in_use[service] = _container_and_volumes(adopted["Name"], adopted)
     return in_use
 
 
-def _container_and_volumes(name: str, container: Mapping[str, Any]) -> set[Part]:
+def _container_and_volumes(name: str, container: Mapping[str, Any]) -> set[DockerResource]:
     """Return a container and its named volumes as Docker resources."""
-    mounted = (Part(Kind.VOLUME, mount["Name"]) for mount in container["Mounts"] if _is_named_volume(mount))
-    return {Part(Kind.CONTAINER, name.lstrip("/")), *mounted}
+    mounted = (DockerResource(Kind.VOLUME, mount["Name"]) for mount in container["Mounts"] if _is_named_volume(mount))
+    return {DockerResource(Kind.CONTAINER, name.lstrip("/")), *mounted}
 
 
 def _is_named_volume(mount: Mapping[str, Any]) -> bool:
     return bool(mount.get("Name")) and not _ANONYMOUS_VOLUME.fullmatch(mount["Name"])
 
 
-def _exists(containers: Containers, resource: Part) -> bool:
+def _exists(containers: Containers, resource: DockerResource) -> bool:
     """Return whether Docker still has a resource that no listed container uses."""
     match resource.kind:
         case Kind.VOLUME:

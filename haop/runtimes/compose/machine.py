@@ -13,7 +13,7 @@ from haop.project import Project
 from haop.state.core.configuration import DEFAULT_SOCKET, Placement
 
 
-def examine(project: Project) -> Placement:
+def best_placement(project: Project) -> Placement:
     """Return where this machine lets a cluster keep its state and run its guard.
 
     While Docker does not answer, that is the project's current placement.
@@ -30,9 +30,9 @@ def examine(project: Project) -> Placement:
         return project.placement
     if not socket:
         return _without_state_directory("Docker is not reached through a socket")
-    if project.records == project.state:  # a state directory that exists stays
+    if project.records == project.dot_haop:  # a state directory that exists stays
         reason = obstacle(facts) or _access_problem(Path(socket))
-        if reason or not project.home:
+        if reason or not project.state_directory:
             return _without_state_directory(reason or "CLUSTER_ID in .env cannot be the name of a folder")
     with suppress(OSError):
         socket = DEFAULT_SOCKET if Path(socket).samefile(DEFAULT_SOCKET) else socket

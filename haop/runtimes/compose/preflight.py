@@ -50,7 +50,7 @@ class PullFailed(Refused):
 
 def published_ports(spec: ClusterSpec) -> dict[str, int]:
     """Return the published port of every service that has one."""
-    sidecars = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.guest_of}
+    sidecars = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.adopted_service}
     return {node.name: node.port for node in spec.nodes} | sidecars
 
 
@@ -91,7 +91,7 @@ def config_hash(container: Mapping[str, Any]) -> str:
     return str(container["Config"]["Labels"].get("com.docker.compose.config-hash"))
 
 
-def origin_of(container: Mapping[str, Any]) -> str | None:
+def project_folder_of(container: Mapping[str, Any]) -> str | None:
     """Return the project folder from which a container was created; None if it has no such label."""
     stack = container["Config"]["Labels"].get("com.docker.compose.project.working_dir")
     return str(PurePosixPath(stack).parent) if stack else None

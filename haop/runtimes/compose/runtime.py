@@ -25,8 +25,8 @@ from haop.model import authentication
 from haop.model import settings as session
 from haop.model.config.sidecar import LINK, LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.docker_resource import DockerResource
 from haop.model.hint import only_up
-from haop.model.part import Part
 from haop.model.service import (
     ENDED,
     Endpoint,
@@ -227,7 +227,7 @@ class ComposeRuntime(Runtime):
             docker_resources.record_in_use(self.stack.project, self.stack.containers)
         return outdated
 
-    def missing_parts(self) -> Mapping[str, set[Part]]:
+    def missing_resources(self) -> Mapping[str, set[DockerResource]]:
         """Return the Docker resources that were removed since the services were created, by service."""
         return docker_resources.find_missing(self.stack.project, self.stack.containers, self._networks.names)
 
@@ -257,19 +257,19 @@ class ComposeRuntime(Runtime):
         for name in filter(self.stack.is_running, (node.name for node in self._spec.nodes)):
             self.stack.containers.execute(name, "sh", "-c", _RELOAD)
 
-    def remember(self, name: str) -> None:
+    def store_definition(self, name: str) -> None:
         """Store a container's definition, so that it can be created again after a removal."""
         self.stack.creator.store_definition(name)
 
-    def is_kept(self) -> bool:
+    def has_placeholders(self) -> bool:
         """Return whether placeholder containers protect the services' Docker resources from a prune."""
         return placeholder_containers.exist(self.stack.containers)
 
-    def stop_keeping(self) -> None:
+    def remove_placeholders(self) -> None:
         """Remove the placeholder containers that protect the services' Docker resources from a prune."""
         placeholder_containers.remove(self.stack.containers)
 
-    def keep_for_start(self) -> None:
+    def start_placeholders(self) -> None:
         """Start the placeholder containers that protect the services' Docker resources from a prune."""
         self.stack.creator.start_placeholders()
 
@@ -384,7 +384,7 @@ class ComposeRuntime(Runtime):
         """Stop a service, and remove its container and its volumes."""
         from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-        self.stop_keeping()  # placeholder containers hold the volumes
+        self.remove_placeholders()  # placeholder containers hold the volumes
         self.stop(name)
         orphans.remove(self.stack.containers, self._spec.name, name)
         one_shot, secrets = self.stack.containers.inspect(bundle.APPLY), bundle.secrets_volume(name)
@@ -450,7 +450,7 @@ class ComposeRuntime(Runtime):
         """Start the container, created if it is missing. From now on Docker may restart it, unless it is fenced."""
         self.stack.creator.ensure(service.name)
         found = self.stack.containers.inspect(service.name)
-        if service.is_guest and not found:
+        if service.is_adopted and not found:
             return  # a finding says how to create it
         marker = self.stack.fence.read_marker(service.name) if is_node(self._spec, service.name) else ""
         if is_node(self._spec, service.name):
@@ -572,7 +572,7 @@ class ComposeRuntime(Runtime):
             self.stack.creator.require_data_in_volumes(existing)
         for name in (*(node.name for node in self._spec.nodes), "cluster", *features.sidecars_with_data()):
             self.stack.containers.volume_exists(name)
-        self.stop_keeping()  # first: a concurrent `haop status` would create the nodes again
+        self.remove_placeholders()  # first: a concurrent `haop status` would create the nodes again
         docker_resources.delete_record(self.stack.project)
         names = {*self._service_names(), *self._spec.resting, *orphans.internal(containers)}
         for name in names - (set() if volumes else self._spec.application.sidecars):
@@ -620,7 +620,7 @@ def _origin(found: Mapping[str, Any]) -> tuple[str | None, bool]:
     Only containers of an earlier release mount such files.
     """
     secrets = [Path(mount["Source"]) for mount in found["Mounts"] if mount["Destination"].startswith("/run/secrets/")]
-    return preflight.origin_of(found), not all(os.path.exists(path) for path in secrets)  # noqa: PTH110 - it never raises
+    return preflight.project_folder_of(found), not all(os.path.exists(path) for path in secrets)  # noqa: PTH110 - it never raises
 
 
 def _psql_argv(

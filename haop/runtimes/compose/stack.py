@@ -67,7 +67,7 @@ class ContainerCreator:
         bundle.write(self._project, services)
         if self._spec.application.shares_machine:
             self._containers.ensure_network(self._spec.name)
-        services = {name: service for name, service in services.items() if not service.is_guest}
+        services = {name: service for name, service in services.items() if not service.is_adopted}
         existing = {name: found for name in services if (found := self._containers.inspect(name))}
         for found in (found for name, found in existing.items() if is_node(self._spec, name)):
             images.recover(self._containers, images.name_of(found["Config"]), found["Image"])  # else Compose would pull
@@ -130,8 +130,8 @@ class ContainerCreator:
             found
             and (found["State"]["Status"], found["State"]["ExitCode"]) == ("exited", 0)
             and {*bundle.variables(project)} <= {*found["Config"]["Env"]}
-            and preflight.origin_of(found) == str(project.root)
-            and (project.placement.no_home or project.records != project.state)
+            and preflight.project_folder_of(found) == str(project.root)
+            and (project.placement.no_home or project.records != project.dot_haop)
         )
 
     def _apply(self) -> None:
@@ -145,7 +145,7 @@ class ContainerCreator:
         project, containers = self._project, self._containers
         if not containers.inspect(APPLY):
             self._up(APPLY, report=_ignore_progress)
-        if not project.placement.no_home and project.records == project.state:
+        if not project.placement.no_home and project.records == project.dot_haop:
             with guard_hold.hold(project):
                 guard_hold.end_guard(project)  # its lock cannot move with the records, so a second guard would start
         try:
@@ -159,9 +159,9 @@ class ContainerCreator:
             raise HaopError(
                 f"cannot apply the configuration: {reason}", hint=Hint("remove the cause, then: haop up", "up")
             )
-        if not project.placement.no_home and project.records == project.state:
+        if not project.placement.no_home and project.records == project.dot_haop:
             raise _no_state_directory_error(f"this machine and Docker do not have the same {directory.ROOT}")
-        if copy := mirror.of(project.records):
+        if copy := mirror.containing(project.records):
             copy.catch_up()  # the volume may be new
         state_volume.complete_refill(project)
         locks.COMMAND.follow(project)
@@ -214,11 +214,11 @@ class ContainerCreator:
         containers are stored.
         """
         spec, known = self._spec, self._protected_definitions()
-        sidecars = [name for name, each in spec.sidecars.items() if not (each.is_guard or each.guest_of)]
+        sidecars = [name for name, each in spec.sidecars.items() if not (each.is_guard or each.adopted_service)]
         services = {}
         for name in (*(node.name for node in spec.nodes), *sidecars):
             if found := self._containers.inspect(name):
-                services[name] = definitions.of(self._containers, found)
+                services[name] = definitions.from_inspection(self._containers, found)
             elif name in known:
                 services[name] = known[name]
             elif definition := CONTAINER_DEFINITION.named(name).read(self._project):
@@ -265,7 +265,7 @@ class ContainerCreator:
         record, found = CONTAINER_DEFINITION.named(name), self._containers.inspect(name)
         stored = record.read(self._project) or {}
         if found and (stored.get("id"), stored.get("image")) != (found["Id"], found["Image"]):
-            record.write(self._project, definitions.of(self._containers, found))
+            record.write(self._project, definitions.from_inspection(self._containers, found))
 
     def origins(self) -> list[Path]:
         """Return the project folders from which the containers were created, the oldest first.
@@ -276,7 +276,7 @@ class ContainerCreator:
         found = sorted(filter(None, map(self._containers.inspect, names)), key=lambda each: each["Created"])
         stored = filter(None, (CONTAINER_DEFINITION.named(name).read(self._project) for name in names))
         found += ({"Config": each["config"]} for each in stored)
-        return [Path(origin) for each in found if (origin := preflight.origin_of(each))]
+        return [Path(origin) for each in found if (origin := preflight.project_folder_of(each))]
 
     def needs_restart_for_secrets(self, service: Service, found: Mapping[str, Any]) -> bool:
         """Return whether a sidecar that reads its secrets only at its start has got newer ones."""
@@ -360,7 +360,10 @@ class Stack:
         from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         return Containers(
-            self.spec.name, self.identity, self.spec.application.volumes, guests=self.spec.application.sidecars
+            self.spec.name,
+            self.identity,
+            self.spec.application.volumes,
+            adopted_services=self.spec.application.sidecars,
         )
 
     @cached_property

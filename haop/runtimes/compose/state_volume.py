@@ -34,8 +34,8 @@ _REFILL = f'await_commands -n || exit {_BUSY}\nif is_home_lost; then open_homes 
 
 def attach_mirror(project: Project) -> None:
     """From here on the records that this process writes reach the volume. Docker is not asked before the first."""
-    if project.home:
-        directory.attach_mirror(project.home, partial(_find, project, project.home.name))
+    if project.state_directory:
+        directory.attach_mirror(project.state_directory, partial(_find, project, project.state_directory.name))
 
 
 def refill(project: Project) -> None:
@@ -44,49 +44,58 @@ def refill(project: Project) -> None:
     Raises:
         Refused: a command that began before the loss is still running.
     """
-    if not project.home:
+    if not project.state_directory:
         return
-    containers = Containers(project.spec.name, project.home.name)
+    containers = Containers(project.spec.name, project.state_directory.name)
     client = containers.client
-    with translate_errors(f"fill {project.home} again"):
+    with translate_errors(f"fill {project.state_directory} again"):
         if not containers.volume_exists(RECORDS_VOLUME):
             return
         if not containers.has_image(image := node_image(project.spec)):
             client.pull(image, platform=project.spec.compose.platform)
         functions = (shipped("templates") / "common" / "home.sh").read_text(encoding="utf-8")
-        argv = ("sh", "-euc", functions + _REFILL, "refill", bundle.owner_and_mode(Path(project.placement.socket)))
+        argv = ("sh", "-euc", functions + _REFILL, "refill", bundle.group_and_mode(Path(project.placement.socket)))
         host = {
-            "binds": [f"{_volume(project)}:{_MOUNT}", f"{project.home.parent}:{project.home.parent}"],
+            "binds": [
+                f"{_volume(project)}:{_MOUNT}",
+                f"{project.state_directory.parent}:{project.state_directory.parent}",
+            ],
             "cap_drop": ["ALL"],
             "cap_add": ["CHOWN", "DAC_OVERRIDE", "FOWNER"],
             "security_opt": ["no-new-privileges:true", "label:disable"],
         }
-        variables = {"HAOP_HOME": str(project.home)}
+        variables = {"HAOP_HOME": str(project.state_directory)}
         with temporary.container(client, image, argv, host, user="0", environment=variables) as container:
             code, output = temporary.run(client, container)
     if code == _BUSY:
-        raise Refused(f"{project.home} was lost while another command is running", hint="wait until that ends")
+        raise Refused(
+            f"{project.state_directory} was lost while another command is running", hint="wait until that ends"
+        )
     if code:
         hint = Hint("remove the cause, then: haop up", "up")
-        raise HaopError(f"cannot fill {project.home} again: {output}", hint=hint)
+        raise HaopError(f"cannot fill {project.state_directory} again: {output}", hint=hint)
     complete_refill(project)
 
 
 def complete_refill(project: Project) -> None:
     """Restart the services that mount a folder of the home: theirs is deleted, or had another owner at their start."""
-    if not (project.home and project.records == project.home and REFILLED.path(project).exists()):
+    if not (project.state_directory and project.records == project.state_directory and REFILLED.path(project).exists()):
         return
     spec = project.spec
-    containers = Containers(spec.name, project.home.name)
+    containers = Containers(spec.name, project.state_directory.name)
     client = containers.client
     with translate_errors("restart the services that use the home"):
         for found in filter(None, map(containers.inspect, spec.sidecars.keys() - spec.application.sidecars)):
-            uses_home = any(Path(each["Source"]).is_relative_to(project.home) for each in found["Mounts"])
+            uses_home = any(Path(each["Source"]).is_relative_to(project.state_directory) for each in found["Mounts"])
             if uses_home and found["State"]["Running"]:
                 client.restart(found["Id"])
     with suppress(FileNotFoundError):  # the guard and a command may both be here
         REFILLED.path(project).rmdir()
-        record(project, "refill", f"{project.home} was lost; its records are back from the volume {_volume(project)}")
+        record(
+            project,
+            "refill",
+            f"{project.state_directory} was lost; its records are back from the volume {_volume(project)}",
+        )
 
 
 def _find(project: Project, identity: str) -> Path | None:
@@ -95,7 +104,7 @@ def _find(project: Project, identity: str) -> Path | None:
     containers = Containers(project.spec.name, identity)
     if not containers.volume_exists(RECORDS_VOLUME):
         return None
-    return volume_folder.reach(containers, _volume(project), node_image(project.spec)) / identity
+    return volume_folder.open_volume(containers, _volume(project), node_image(project.spec)) / identity
 
 
 def _volume(project: Project) -> str:

@@ -4,14 +4,14 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from haop.errors import HostUnreachable
-from haop.model.part import Kind, Part
+from haop.model.docker_resource import DockerResource, Kind
 from haop.project import Project, guard_hold
 from haop.runtimes.hosts import deployment
 from haop.runtimes.hosts.stack import HostStack, on_each
 from haop.state.core import replacement
 
 
-def find_missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[Part]]:
+def find_missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str, set[DockerResource]]:
     """Return the removed containers and data volumes on the hosts that answer, by service.
 
     Returns nothing while a command has yet to create the services.
@@ -21,14 +21,14 @@ def find_missing(project: Project, stacks: Mapping[str, HostStack]) -> dict[str,
     spec, is_down = project.spec, guard_hold.down_since(project)
     with_data = {*(node.name for node in spec.nodes), *spec.voters}
     services = {*with_data, *spec.watchers_and_tunnels, *spec.sidecars} - {*spec.application.sidecars}
-    found: dict[str, set[Part]] = {}
+    found: dict[str, set[DockerResource]] = {}
 
-    def removed(stack: HostStack, name: str) -> Iterator[Part]:
+    def removed(stack: HostStack, name: str) -> Iterator[DockerResource]:
         if not stack.containers.inspect(name):
             if not is_down:  # `haop down` removes the containers
-                yield Part(Kind.CONTAINER, f"{spec.name}-{name}-1")
+                yield DockerResource(Kind.CONTAINER, f"{spec.name}-{name}-1")
             if name in with_data and not stack.containers.volume_exists(name):
-                yield Part(Kind.VOLUME, f"{spec.name}_{name}")
+                yield DockerResource(Kind.VOLUME, f"{spec.name}_{name}")
 
     def examine_host(stack: HostStack) -> None:
         for name in services:

@@ -18,15 +18,15 @@ from haop.model import admission
 from haop.model.config.hosts import ALL_ADDRESSES, PROXY, TUNNEL, VOTER, WATCHER, ports_on
 from haop.model.config.sections import layout
 from haop.model.config.spec import node_image
-from haop.model.part import Part
+from haop.model.docker_resource import DockerResource
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
 from haop.project import Project, applied, shared_configuration
 from haop.runtimes.base import STOP_SECONDS, Runtime, Step
 from haop.runtimes.compose import logs, preflight, scripts
 from haop.runtimes.hosts import admission as host_admission
 from haop.runtimes.hosts import deployment, docker_resources, faults, init_scripts, shared_files, ssh, staging
+from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.runtimes.hosts.deployment import Orphan, OrphanFinder
-from haop.runtimes.hosts.guests import Guests
 from haop.runtimes.hosts.stack import HostStack, on_each
 from haop.runtimes.names import is_node, service_of
 from haop.state.core.runtimes import DeployedHosts, SharedFiles
@@ -49,10 +49,10 @@ class HostsRuntime(Runtime):
         self._stacks = {host.name: HostStack(project, identity, host) for host in self._hosts.machines}
         self._found: dict[str, HostStack] = {}  # the host of each orphan, by the name from `name_of`
         self.orphan_finder = OrphanFinder(project, identity, self._stacks)
-        self._guests = Guests(project, self._stacks)
+        self._guests = HostAdoptedEndpoints(project, self._stacks)
 
     @property
-    def guests(self) -> Guests:
+    def adopted_endpoints(self) -> HostAdoptedEndpoints:
         return self._guests
 
     @property
@@ -192,7 +192,7 @@ class HostsRuntime(Runtime):
             self.admit()
         return outdated
 
-    def missing_parts(self) -> Mapping[str, set[Part]]:
+    def missing_resources(self) -> Mapping[str, set[DockerResource]]:
         return docker_resources.find_missing(self._project, self._stacks)
 
     def share_configuration(self) -> None:
@@ -423,7 +423,7 @@ class HostsRuntime(Runtime):
                 self.stop(self.name_of(orphan))
         unreachable = on_each(self._stacks, remove)
         if volumes and self._spec.application.hosts_endpoint:
-            self.guests.delete()
+            self.adopted_endpoints.delete()
         if volumes and not unreachable:
             deployment.write(self._project, DeployedHosts())
             applied.delete(self._project)

@@ -85,7 +85,7 @@ class HostStack:
         return Containers(
             spec.name,
             self._identity,
-            guests=[spec.application.hosts_endpoint.name] if spec.application.hosts_endpoint else (),
+            adopted_services=[spec.application.hosts_endpoint.name] if spec.application.hosts_endpoint else (),
             connect=self._connector.connect,
             address=partial(ssh.engine, self.host),
         )

@@ -45,7 +45,7 @@ class LocalRuntime(Runtime):
     def __init__(self, project: Project) -> None:
         self._project = project
         self._spec = project.spec
-        self._state = project.state
+        self._state = project.dot_haop
         self._applied = APPLIED.path(project) / STACK
         self._folders = LocalFolders(NODE_FOLDERS.path(project), project.spec.local.user)
         self._pids: dict[str, tuple[int, str | None]] = {}  # a cache for `frozen`: each node's PID and its identity

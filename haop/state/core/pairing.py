@@ -34,7 +34,7 @@ class Stage(StrEnum):
     FOLLOWER = "follower"
     PROMOTING = "promoting"  # a follower whose `haop promote` is recorded, but not complete
     YIELDED = "yielded"  # a source that has stopped for a planned hand-over
-    SUPERSEDED = "superseded"  # a source that has learnt of a promotion on the other machine
+    DEMOTED = "superseded"  # a source that has learnt of a promotion on the other machine
 
     @property
     def claims_writes(self) -> bool:
@@ -251,10 +251,10 @@ def update(records: Path, change: Callable[[Pairing], Pairing], *, absent: Pairi
         return after
 
 
-def keep(records: Path) -> None:
+def copy_to_mirror(records: Path) -> None:
     """Pass what the link has recorded on to the mirror, which the link must not reach: it is open to the network."""
     if PAIRING.exists(records):
-        mirror.follow(PAIRING.path(records))
+        mirror.copy_or_warn(PAIRING.path(records))
 
 
 def contact(records: Path) -> Contact | None:

@@ -14,16 +14,16 @@ class Kind(StrEnum):
     CONTAINER = "container"
 
 
-class Part(NamedTuple):
+class DockerResource(NamedTuple):
     kind: Kind
     name: str  # as Docker lists it
 
 
-def named(parts: Collection[Part]) -> str:
+def describe(parts: Collection[DockerResource]) -> str:
     """The parts, for a message.
 
-    >>> named([Part(Kind.CONTAINER, "b"), Part(Kind.CONTAINER, "a"), Part(Kind.VOLUME, "data")])
-    'the volume data and the containers a, b'
+    >>> describe([DockerResource(Kind.CONTAINER, "b"), DockerResource(Kind.CONTAINER, "a"), DockerResource(Kind.VOLUME,
+    "data")]) 'the volume data and the containers a, b'
     """
     groups = []
     for kind in Kind:

@@ -40,7 +40,7 @@ _START_NODES = {*_APPLY, "switchover", "failover", "drill alert"}
 _USE_THE_NODES = {*_START_NODES, "down", "dsn", "psql"}
 
 
-def require_own_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> Path | None:
+def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> Path | None:
     """Returns the cluster's own folder, if the command needs to know it.
 
     Raises:

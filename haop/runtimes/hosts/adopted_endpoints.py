@@ -40,7 +40,7 @@ def stored_configuration(cluster: str) -> bytes | None:
     return helpers.read_volume(containers, volume, CONFIG) if volumes.exists(containers.client, volume) else None
 
 
-class Guests:
+class HostAdoptedEndpoints:
     """The adopted service on each Docker engine on which the application may run."""
 
     def __init__(self, project: Project, stacks: Mapping[str, HostStack]) -> None:
@@ -113,9 +113,9 @@ class Guests:
 
         def remove(containers: "Containers") -> None:
             from haop.docker import helpers  # noqa: PLC0415 - see above
-            from haop.docker.containers import GUEST  # noqa: PLC0415 - see above
+            from haop.docker.containers import ADOPTED_SERVICE_OF  # noqa: PLC0415 - see above
 
-            helpers.remove_labelled(containers, f"{GUEST}={self._spec.name}")
+            helpers.remove_labelled(containers, f"{ADOPTED_SERVICE_OF}={self._spec.name}")
             helpers.remove_volume(containers, self._spec.application.endpoint_volume)
 
         if self._has_own_volume():
@@ -128,7 +128,7 @@ class Guests:
         from haop.docker.containers import Containers  # noqa: PLC0415 - see above
 
         return Containers(
-            self._spec.name, None, guests={self._name} if self._spec.application.hosts_endpoint else set()
+            self._spec.name, None, adopted_services={self._name} if self._spec.application.hosts_endpoint else set()
         )
 
     @property
