@@ -11,6 +11,7 @@ from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback
 from haop.errors import HaopError, Refused
+from haop.follow.prerequisites import require_guard_service
 from haop.follow.records import FOLLOWER_HOLD
 from haop.model.config.sidecar import LINK
 from haop.model.finding import Finding, Severity
@@ -152,19 +153,6 @@ class FollowFeature(Feature):
 
 
 FEATURE = FollowFeature()
-
-
-def require_guard_service(cluster: Cluster) -> None:
-    """Raise `Refused` unless Docker starts the guard at boot: it fences a machine that returns after a promotion."""
-    project = cluster.project
-    if not project.spec.guard_is_service:
-        why = project.placement.no_service if project.spec.guard.enabled and project.spec.guard.service else None
-        hint = (
-            Hint("remove that cause; then: haop up", "up")
-            if why
-            else Hint("set enabled and service to true under [guard]; haop up", "up")
-        )
-        raise Refused(f"a second machine needs the guard as a service{f', but {why}' if why else ''}", hint=hint)
 
 
 def _of_images(cluster: Cluster, own: Pairing) -> Iterator[Finding]:

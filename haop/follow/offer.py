@@ -19,7 +19,7 @@ from haop.file_sync.records import SYNCED_MOUNTS
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import stored
-from haop.follow.feature import require_guard_service
+from haop.follow.prerequisites import require_guard_service
 from haop.model.application_report import Image
 from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK

@@ -22,9 +22,9 @@ from haop.follow import divergence, files, findings, follower, image_transfer, n
 from haop.follow.application import copied_folder, running_services
 from haop.follow.application import setup as application
 from haop.follow.application.setup import SyncOptions
-from haop.follow.feature import require_guard_service
 from haop.follow.files import FollowerSite
 from haop.follow.offer import Admission, Offer, stamp
+from haop.follow.prerequisites import require_guard_service
 from haop.follow.remote import Remote
 from haop.guard import config as guard
 from haop.model import named_folder
