@@ -12,7 +12,7 @@ from typing import Any
 
 from haop.adoption import placeholder_volume
 from haop.adoption.container import connect_client
-from haop.application import override_file, override_record, relocation, start_command
+from haop.application import override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.database_image import declared
 from haop.application.override import Override
@@ -92,7 +92,7 @@ def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
 
 def of_port(port: int, lines: Override, bindings: Mapping[str, Any]) -> Iterator[Finding]:
     """Compare `endpoint.port` with Docker's port bindings of the service. Pure."""
-    published = [each["HostPort"] for each in bindings.get(f"{lines.port}/tcp") or ()]
+    published = [each["HostPort"] for each in bindings.get(f"{override_text.port(lines.text)}/tcp") or ()]
     if not all(each.isdecimal() and int(each) for each in published):  # Docker chooses one
         return
     if str(port) in published or not (port or published):

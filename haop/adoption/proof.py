@@ -11,7 +11,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from haop.application import database_service, trial_container
+from haop.application import database_service, override_text, trial_container
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.docker import helpers, libpq, temporary
@@ -86,7 +86,7 @@ class ClientContainer:
         self.close()
         network, port = spec.name, INNER_PORT
         if self._lines:
-            network, port = database_service.network(self._lines), self._lines.port
+            network, port = database_service.network(self._lines), override_text.port(self._lines.text)
         idle = helpers.idle(containers, node_image(spec), "adopt-client", network)
         container, address = self._removal.enter_context(idle)
         self._client = Client(containers, container, address, port)

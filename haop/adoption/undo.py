@@ -15,7 +15,7 @@ from haop.adoption import destination, dump, placeholder_volume, renamed, rules
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.facts import NOTE, OldContainer, OldServer
 from haop.adoption.unfinished import undone_marker
-from haop.application import compose_project, database_service, override_file
+from haop.application import compose_project, database_service, override_file, override_text
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.backup.repository import local_time
 from haop.cluster import Cluster, row_counters
@@ -260,7 +260,7 @@ def _move_back(cluster: Cluster, state: AdoptionRecord, docker: OldContainerClie
     slots = [*(node.slot for node in spec.nodes), *(s for each in spec.sidecars.values() for s in each.slots)]
     settings = {**spec.parameters, "listen_addresses": "*"}
     if state.override:
-        settings["port"] = str(state.override.port)
+        settings["port"] = str(override_text.port(state.override.text))
     try:
         docker.move_back(node_image(spec), state, slots, dump.settings_text(settings))
     except Refused as error:  # the volume is unchanged

@@ -1,6 +1,5 @@
 """The override: the YAML document that turns the application's database service into the cluster's endpoint."""
 
-import re
 from dataclasses import dataclass
 
 from haop.application.compose_project import ComposeProject
@@ -15,9 +14,3 @@ class Override:
     file: str
     copy: str | None  # a backup of the user's file that the lines are appended to; None: the file is new
     text: str
-
-    @property
-    def port(self) -> int:
-        """The port at which the application reaches the service."""
-        found = re.search(r'HAOP_PORT: "(\d+)"', self.text)
-        return int(found[1]) if found else 5432

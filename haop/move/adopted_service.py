@@ -2,7 +2,14 @@
 
 from functools import partial
 
-from haop.application import override_file, override_record, override_refresh, relocation, trial_container
+from haop.application import (
+    override_file,
+    override_record,
+    override_refresh,
+    override_text,
+    relocation,
+    trial_container,
+)
 from haop.application.records import HOSTS_OVERRIDE
 from haop.cluster import Cluster
 from haop.endpoint import rehearsal, running
@@ -49,4 +56,4 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
     planned = override_refresh.leading_to(new.project, override)
     HOSTS_OVERRIDE.write(new.project, planned)
     run = partial(trial_container.start, planned, private=old.project.dot_haop, variables=rehearsal.TO_STANDBY)
-    rehearsal.run(new, Endpoint(override.service, override.port), run, progress)
+    rehearsal.run(new, Endpoint(override.service, override_text.port(override.text)), run, progress)

@@ -37,7 +37,7 @@ def test_lines_go_where_most_starts_read_them(tmp_path, started, script, *, file
         (tmp_path / name).write_text(text)
     files = [str(tmp_path / name) for name in started.split()]
     project = ComposeProject(name="shop", folder=str(tmp_path), files=files)
-    lines = Override(project=project, service="db", file="", copy=None, text="# haop\nservices:\n")
+    lines = Override(project=project, service="db", file="", copy=None, text=rendered())
     chosen = override_placement.choose(lines, project, "shop_data", tmp_path / "shop-ha", may_create=True)
     assert (Path(chosen.lines.file).name, chosen.command) == (file, f"docker compose {options}up --detach")
     assert bool(chosen.remarks) == is_remarked

@@ -21,7 +21,14 @@ from tests import support
 from tests.postgres import costs
 
 DOCKER_REQUESTS = {"status": 17, "switchover": 70, "failover": 50}
-NEVER_NEEDED = {"jinja2", "haop.backup.repository", "haop.engines.patroni", "haop.etcd", "haop.cli.commands.backup"}
+NEVER_NEEDED = {
+    "jinja2",
+    "yaml",
+    "haop.backup.repository",
+    "haop.engines.patroni",
+    "haop.etcd",
+    "haop.cli.commands.backup",
+}
 
 
 @pytest.fixture(scope="module")
