@@ -15,7 +15,7 @@ from haop.adoption import destination, dump, placeholder_volume, renamed, rules
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.facts import NOTE, OldContainer, OldServer
 from haop.adoption.unfinished import undone_marker
-from haop.application import compose_project, database_service, override_file, override_text
+from haop.application import compose_project, database_service, override_file, override_text, stopping
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.backup.repository import local_time
 from haop.cluster import Cluster, row_counters
@@ -189,6 +189,7 @@ def execute(cluster: Cluster, state: AdoptionRecord, progress: Progress, lost: s
                 docker.drop_roles(old, own, created)
             if state.override:
                 docker.remove_volume(placeholder_volume.name(state.override))
+            stopping.restore_restart_policies(cluster.project)
             _prepare_deletion(cluster)
             if cluster.project.is_applied or cluster.project.stack.exists():
                 cluster.runtime.down(volumes=True, report=lambda _: None)

@@ -12,7 +12,7 @@ from haop.application.override_record import override_of
 from haop.application.records import STOPPED_APPLICATION, Stopped
 from haop.docker import other_project
 from haop.docker.other_project import Container, OtherProject, stop_order
-from haop.errors import DeadlineExceeded, Refused
+from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.project import Project
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
@@ -68,6 +68,12 @@ def undo(project: Project, *, starts: bool) -> None:
                     docker.start(each)
                     del left[each.id]
     STOPPED_APPLICATION.write(project, Stopped(left) if left else None)
+
+
+def restore_restart_policies(project: Project) -> None:
+    """Let the application start at boot again, if a hand-over of an ended pairing has disabled that. Only warns."""
+    with tolerated("the application's containers may not start at boot", HaopError, OSError):
+        undo(project, starts=False)
 
 
 def _read(project: Project) -> Stopped:

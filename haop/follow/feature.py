@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from haop.application.records import STOPPED_APPLICATION
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback
@@ -22,7 +23,7 @@ from haop.model.status import ClusterStatus
 from haop.peer.settings import link_of
 from haop.project import CONFIG, Project, locks
 from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Stage
+from haop.state.core.pairing import PAIRING, Pairing, Stage
 from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
@@ -63,6 +64,13 @@ class FollowFeature(Feature):
 
             with tolerated("the places of the application's files were not updated", HaopError, OSError):
                 recording.refresh(cluster.project)
+
+    def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """Restore the application's restart policies on a machine without a pairing; with one, the guard does that."""
+        if STOPPED_APPLICATION.exists(cluster.project) and not PAIRING.exists(cluster.project):
+            from haop.application import stopping
+
+            stopping.restore_restart_policies(cluster.project)
 
     def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
         """The link reports once it listens. Until then `haop promote` would take this machine for lost."""

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
+from haop.application.records import STOPPED_APPLICATION
 from haop.backup.config import Archive
 from haop.features import sidecar_kinds
 from haop.follow.application.copied_folder import CopiedFolder
@@ -75,8 +76,10 @@ def write(offer: Offer, place: FollowerSite, text: str, own: Pairing) -> None:
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
     for name in (CONFIG, ENV):
         (root / name).unlink(missing_ok=True)
+    stopped = STOPPED_APPLICATION.read_if_intact(root / DOT_HAOP)  # the containers outlast a deleted cluster
     for name in (STACK, DOT_HAOP):  # copies of what haop has generated on the other machine
         shutil.rmtree(root / name, ignore_errors=True)
+    STOPPED_APPLICATION.write(root / DOT_HAOP, stopped)
     files = {name: text.encode(errors="surrogateescape") for name, text in offer.files.items()}
     for name, content in originals.items():
         if content != files[name]:

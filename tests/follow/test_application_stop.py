@@ -15,10 +15,15 @@ from haop.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan
 from haop.follow.application import lease
+from haop.follow.feature import FEATURE
 from haop.follow.promotion_plan import Plan, Way
 from haop.follow.records import CONSENT_TO_START, Consent
+from haop.state import declarations, directory
 from haop.state.core import pairing
+from haop.state.core.configuration import APPLIED
 from haop.state.core.pairing import Pairing, Stage
+from haop.state.record import Deleted
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests.clock import FakeClock
 from tests.observed import haop_toml
@@ -94,6 +99,23 @@ def test_dependants_stop_first_and_start_last(project, docker):
     stopping.undo(project, starts=True)
     assert docker.calls == ["proxy", "web", "cache", "cache", "web", "proxy"]
     assert (docker.containers(), STOPPED_APPLICATION.read(project)) == (STACK, None)
+
+
+def test_restart_policies_outlast_the_state_directory_and_return_with_the_next_up(project, docker, tmp_path_factory):
+    def policies_after_up():
+        FEATURE.after_up(SimpleNamespace(project=project), NO_PROGRESS)
+        return [each.restart for each in docker.containers()]
+
+    APPLIED.path(project).mkdir()
+    stopping.stop(project)
+    assert policies_after_up().count("no") == 3, "the application of a follower must not start at boot"
+
+    directory.delete(project.records, dot_haop := tmp_path_factory.mktemp("dot_haop"))
+    project.records = dot_haop
+    declarations.delete(dot_haop, Deleted.WITH_DATA)
+    declarations.delete(dot_haop, Deleted.WITH_PAIRING)
+    assert policies_after_up() == [each.restart for each in STACK]
+    assert (stopping.running_services(project), STOPPED_APPLICATION.exists(project)) == ([], False)
 
 
 def test_containers_that_need_each_other_stop_together():
