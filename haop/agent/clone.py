@@ -26,7 +26,7 @@ def account_for_old_data(config: etcd.Document, conninfo: str) -> None:
     while True:
         try:
             has_wal = is_readable and diverged_wal.written_segments(Path(config["postgresql"]["data_dir"], "pg_wal"))
-            (keep_wal if has_wal else last_primary.report_missing_data)(config, conninfo)
+            (save_wal if has_wal else last_primary.report_missing_data)(config, conninfo)
             break
         except subprocess.CalledProcessError:
             wal_saver.log("the clone waits for a primary")
@@ -41,23 +41,26 @@ def account_for_old_data(config: etcd.Document, conninfo: str) -> None:
 
 
 def _to_leader(keys: etcd.Keys, conninfo: str) -> str:
-    """The same connection string for the present leader: there may have been a failover."""
+    """Return the connection string with the address of the present leader: there may have been a failover."""
     state = wal_saver.read(keys, "leader", "members/")
     address = urlsplit(json.loads(state.get(f"members/{state.get('leader')}", "{}")).get("conn_url", ""))
     others = re.sub(r"\b(host|port)=\S+", "", conninfo).strip()
     return f"{others} host={address.hostname} port={address.port}" if address.hostname else conninfo
 
 
-def keep_wal(config: etcd.Document, conninfo: str) -> None:
-    """By hard links, which need no space: the data directory is deleted next."""
+def save_wal(config: etcd.Document, conninfo: str) -> None:
+    """Save the WAL that only this node has; if that fails, report its acknowledged commits as lost.
+
+    Hard links need no space, and the data directory is deleted next.
+    """
     if not (wal := wal_saver.find(config, conninfo)):
         return
     try:
-        wal_saver.keep(config, wal, os.link)
+        wal_saver.save(config, wal, os.link)
     except OSError:  # the disk may be too full even for a folder
         shutil.rmtree(Path(config["postgresql"]["data_dir"], "base"), ignore_errors=True)
         try:
-            wal_saver.keep(config, wal, os.link)
+            wal_saver.save(config, wal, os.link)
         except OSError as error:
             wal_saver.log(f"the WAL of {config['name']} cannot be kept: {error}")
             if loss := wal_saver.acknowledged_loss(config, wal, kept=None):

@@ -1,4 +1,4 @@
-"""What a node's container does about its data directory before Patroni starts."""
+"""Checks the mount of a node's data directory, and removes stale lock files, before Patroni starts."""
 
 import fcntl
 import os
@@ -11,13 +11,17 @@ _LAST_MOUNT = Path("/var/tmp/haop-mount")  # noqa: S108 - in the container itsel
 
 
 def is_mounted(data: Path) -> bool:
-    """A disk that is not mounted looks like an empty volume, which Patroni would fill with a clone."""
+    """Return whether the data directory has data, is on its recorded mount, or has no recorded mount yet.
+
+    A disk that is not mounted looks like an empty volume, which Patroni would fill with a clone.
+    """
     if (data / "PG_VERSION").exists():
         return True
     return _last_mount() in {"", _mount_of(data)}
 
 
 def remember_mount(data: Path) -> None:
+    """Record the mount that the data directory is on, for the next start."""
     if (mount := _mount_of(data)) != _last_mount():
         with suppress(OSError), _LAST_MOUNT.open("w", encoding="utf-8") as file:  # Docker's disk may be full
             file.write(mount)

@@ -43,11 +43,13 @@ class Diverged(NamedTuple):
 
 
 def position(lsn: str) -> int:
+    """Convert an LSN such as `0/16B3748` to a byte position."""
     high, low = lsn.split("/")
     return int(high, 16) << 32 | int(low, 16)
 
 
 def lsn_of(at: int) -> str:
+    """Convert a byte position to an LSN such as `0/16B3748`."""
     return f"{at >> 32:X}/{at & 0xFFFFFFFF:X}"
 
 
@@ -87,7 +89,10 @@ def written_segments(folder: Path) -> list[Segment]:
 
 
 def own_history(segments: Sequence[Segment]) -> list[Span]:
-    """That of the newest segment. The newest history file may be one that a standby has fetched and cannot follow."""
+    """Return the timeline history of the newest segment.
+
+    The newest history file may be one that a standby has fetched and cannot follow.
+    """
     newest = segments[-1]
     file = newest.path.with_name(f"{newest.timeline:08X}.history")
     return history(newest.timeline, file.read_text(encoding="utf-8", errors="replace") if file.exists() else "")
@@ -108,7 +113,7 @@ def find(bin_dir: Path, segments: Sequence[Segment], primary: Sequence[Span]) ->
 
 
 def _read(bin_dir: Path, span: Span, segments: Sequence[Segment]) -> Iterator[Diverged]:
-    """What the segments have of one span, if anything."""
+    """Yield the WAL that the segments have within one span, if any, and whether it may have commits."""
     own = [each for each in segments if each.timeline == span.timeline and each.end > span.begin]
     if not (own := [each for each in own if span.end is None or each.begin < span.end]):
         return

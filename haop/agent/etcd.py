@@ -61,7 +61,10 @@ class Keys:
         return cls([f"https://{member}" for member in members], f"{config['namespace']}{config['scope']}/")
 
     def read(self, *names: str) -> dict[str, Entry]:
-        """These keys at one revision, linearizably. A name that ends in a slash stands for all keys below it."""
+        """Read the named keys at one revision, linearizably.
+
+        A name that ends in a slash stands for all keys below it.
+        """
         ranges = [
             {"key": self._key(name)} | ({"range_end": self._key(f"{name[:-1]}0")} if name.endswith("/") else {})
             for name in names

@@ -114,7 +114,7 @@ class Voter:
         self._busy_until = self._check_at = 0.0
 
     def run(self) -> None:
-        """Take each step, and resume after any error."""
+        """Carry out the voting decisions in an endless loop, and resume after any error."""
         Thread(target=self._probe.run, daemon=True).start()
         Thread(target=self._keep_cut, daemon=True).start()
         while True:

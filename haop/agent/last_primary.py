@@ -25,7 +25,10 @@ def mark(config: etcd.Document) -> None:
 
 
 def unmark_once_following(config: etcd.Document) -> None:
-    """Not at the start as a standby: its WAL may still be the only copy. Patroni's next callback ends this one."""
+    """Wait until this former primary has WAL of a later timeline, then remove its mark.
+
+    At its start as a standby its WAL may still be the only copy. Patroni's next callback ends the wait.
+    """
     keys, folder = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"], "pg_wal")
     if not (found := wal_saver.read(keys, _key(config)).get(_key(config))):
         return
@@ -35,6 +38,7 @@ def unmark_once_following(config: etcd.Document) -> None:
 
 
 def unmark(config: etcd.Document) -> None:
+    """Delete the key in etcd that marks this node as a former primary."""
     wal_saver.write(etcd.Keys.of_patroni(config), _key(config), None)
 
 
@@ -72,7 +76,10 @@ def _key(config: etcd.Document) -> str:
 
 
 def main() -> None:
-    """Patroni passes the event, the role and the cluster's name."""
+    """Run as Patroni's callback: mark a primary, or unmark a standby once it follows a later timeline.
+
+    Patroni passes the event, the role and the cluster's name.
+    """
     (mark if sys.argv[2] == "primary" else unmark_once_following)(start.patroni_config())
 
 

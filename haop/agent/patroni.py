@@ -8,7 +8,10 @@ from haop.agent import maintenance
 
 
 def main() -> None:
-    """Patroni opens every session through this one function. Only the image has its package, in a pinned version."""
+    """Run Patroni with `maintenance.connect` around the one function through which it opens every session.
+
+    Only the image has Patroni's package, in a pinned version.
+    """
     driver: Any = import_module("patroni.psycopg")
     driver.connect = partial(maintenance.connect, driver.connect)
     import_module("patroni.__main__").main()

@@ -9,7 +9,10 @@ KEY = "pause-timer"
 
 
 def resume_if_due(keys: Keys) -> bool:
-    """Returns whether it did. Raises `RequestFailed` if etcd does not answer."""
+    """End a timed pause of Patroni whose lease has expired, and return whether the pause was ended.
+
+    Raises `RequestFailed` if etcd does not answer.
+    """
     found = keys.read("config", KEY)
     config = json.loads(found["config"].value) if "config" in found else {}
     if KEY in found or not config.get(FLAG):

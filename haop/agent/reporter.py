@@ -14,7 +14,8 @@ from docker.models.containers import Container
 
 INTERVAL_SECONDS, COMMAND_SECONDS, LOG_SECONDS = 5, 30, 30
 STATE_KEYS = ("Running", "Paused", "Restarting", "OOMKilled", "FinishedAt", "ExitCode", "Error")
-GUEST, _GUEST_USER = "io.haop.guest", "65534"  # that endpoint begins as root; see templates/endpoint/
+ADOPTED_SERVICE_OF = "io.haop.guest"
+_ADOPTED_SERVICE_USER = "65534"  # that endpoint begins as root; see templates/endpoint/
 READ_ONLY_ERROR = re.compile(r"\S+ \S+ \S+ \[\d+\] 25006 \t[^\t]*\tERROR: ")  # by haop's log_line_prefix
 
 
@@ -57,12 +58,17 @@ class Reporter:
 
 
 def state(container: Container) -> dict[str, Any]:
+    """Return the container's image, and the reported fields of its state."""
     return {"Image": container.attrs["Config"]["Image"], **{key: container.attrs["State"][key] for key in STATE_KEYS}}
 
 
 def execute(container: Container, argv: list[str]) -> str | None:
     """The standard output of a command, as the service's user; None if it fails."""
-    user = _GUEST_USER if GUEST in container.labels else container.attrs["Config"]["User"] or "postgres"
+    user = (
+        _ADOPTED_SERVICE_USER
+        if ADOPTED_SERVICE_OF in container.labels
+        else container.attrs["Config"]["User"] or "postgres"
+    )
     try:
         code, output = container.exec_run(["timeout", "10", *argv], user=user, stderr=False)
     except docker.errors.APIError:  # it has just stopped

@@ -45,6 +45,7 @@ def rewind(arguments: list[str], bin_dir: Path, data: Path) -> int:
 
 
 def source_of(arguments: list[str]) -> str:
+    """Return the value of --source-server among pg_rewind's arguments."""
     return arguments[arguments.index("--source-server") + 1]
 
 
@@ -72,7 +73,7 @@ def main() -> int:
     try:
         # Copies, not links: after a failed rewind the server would write to these files again.
         if "-D" in arguments and (wal := wal_saver.find(config, source_of(arguments))):
-            wal_saver.keep(config, wal, shutil.copy)
+            wal_saver.save(config, wal, shutil.copy)
     except (OSError, subprocess.CalledProcessError) as error:
         hint = f"haop rebuild {config['name']} keeps it without a copy"
         wal_saver.log(f"cannot keep the WAL that only this node has, so it is not rewound: {error}; {hint}")

@@ -27,11 +27,11 @@ T = TypeVar("T")
 INTERVAL_SECONDS = 1.0
 WAIT_SETTING = "synchronized_standby_slots"
 _ANSWER_SECONDS = 3.0
-# A standby looks for slots only every 30 s while none changes. It is woken for so many rounds.
-_WAKING_ROUNDS = 30
+# A standby looks for slots only every 30 s while none changes. It is woken for so many syncs.
+_WAKING_SYNCS = 30
 # Writing the record takes a transaction ID. A standby that has replayed it cannot copy a new slot until the consumer
 # has read further; so the copy gets a head start.
-_HEAD_START_ROUNDS = 4
+_HEAD_START_SYNCS = 4
 
 STAYED = "stayed behind on the former primary"
 AHEAD = "may have sent changes that the promoted standby never had"
@@ -121,7 +121,7 @@ class Server:
         return [name for name, slot in self.slots.items() if slot.valid]
 
     def has_copy(self, name: str) -> bool:
-        """Whether it has a copy of that slot which outlasts a promotion."""
+        """Return whether the node has a synchronized copy of the slot that outlasts a promotion."""
         return name in self.slots and self.slots[name].synced and self.slots[name].valid
 
 
@@ -131,7 +131,7 @@ def only_primary(servers: Mapping[str, Server]) -> Server | None:
 
 
 def next_record(primary: Server, before: Server | None = None, own_slot: str = "") -> Record:
-    """The record as it should be.
+    """Return the record that the primary should store: its valid slots, and the slots lost in promotions.
 
     Args:
         primary: the current primary.
@@ -193,7 +193,10 @@ def advances(primary: Server, standbys: list[Server]) -> dict[str, int]:
 
 
 class _Connection(psycopg.Connection[TupleRow]):
-    """A frozen server keeps its sockets open: only the client can end the wait."""
+    """A connection whose waits time out.
+
+    A frozen server keeps its sockets open: only the client can end the wait.
+    """
 
     def wait(self, gen: PQGen[T], interval: float = 0.1, timeout: float | None = None) -> T:
         try:
@@ -205,21 +208,24 @@ class _Connection(psycopg.Connection[TupleRow]):
 
 
 class SlotSync:
-    """Keeps a session on each node. What does not answer, or fails, is left to the next round."""
+    """Synchronizes the logical slots over a session on each node.
+
+    A node that does not answer, or a statement that fails, is left to the next sync.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self._slots = {name: node["slot"] for name, node in settings["nodes"].items()}
         self._sessions: dict[str, _Connection] = {}
         self._primary: Server | None = None  # as last seen
-        self._rounds: Counter[tuple[str, str, int | None]] = Counter()  # without a copy: standby, slot, its reader
+        self._syncs: Counter[tuple[str, str, int | None]] = Counter()  # without a copy: standby, slot, its reader
 
     def close(self) -> None:
         while self._sessions:
             self._sessions.popitem()[1].close()
 
     def observe(self, only: list[str] | None = None) -> dict[str, Server]:
-        """The nodes that answer. Changes nothing."""
+        """Return the slots of each node that answers. Changes nothing."""
         servers = {}
         names = self._slots if only is None else only
         for name in names:
@@ -229,8 +235,8 @@ class SlotSync:
                 servers[name] = _server(name, row[0])
         return servers
 
-    def keep(self, *, record_now: bool = False) -> dict[str, Server]:
-        """One round. Returns the nodes as they were before it."""
+    def sync(self, *, record_now: bool = False) -> dict[str, Server]:
+        """Synchronize the slots once, and return the nodes as they were before the sync."""
         servers = self.observe()
         if not (primary := only_primary(servers)):
             return servers
@@ -275,7 +281,7 @@ class SlotSync:
         return replace(server, waits_for=wanted)
 
     def _copy(self, primary: Server, standbys: list[Server]) -> bool:
-        """Bring about the copies that standbys lack. Returns whether one of them has only just begun."""
+        """Make the standbys synchronize the slots that they lack; return whether such a copy has only just begun."""
         for name in primary.valid_slots:
             if not primary.slots[name].failover:
                 self._enable_failover(primary, name)
@@ -283,22 +289,25 @@ class SlotSync:
         for name, position in advances(primary, following).items():
             self._run(primary.name, "SELECT pg_replication_slot_advance({}, '0/0'::pg_lsn + {})", name, position)
         missing = list(_missing_copies(primary, standbys))
-        self._rounds = Counter({key: self._rounds[key] + 1 for key in missing})
-        if waking := {standby for (standby, _, _), rounds in self._rounds.items() if rounds <= _WAKING_ROUNDS}:
+        self._syncs = Counter({key: self._syncs[key] + 1 for key in missing})
+        if waking := {standby for (standby, _, _), syncs in self._syncs.items() if syncs <= _WAKING_SYNCS}:
             # A copy becomes permanent once the consumer has confirmed such a record; an idle server writes few.
             self._run(primary.name, "SELECT pg_log_standby_snapshot()")
         for standby in waking:
             self.wake(standby)
-        return any(rounds <= _HEAD_START_ROUNDS for rounds in self._rounds.values())
+        return any(syncs <= _HEAD_START_SYNCS for syncs in self._syncs.values())
 
     def _enable_failover(self, primary: Server, name: str) -> None:
-        """Only a slot that is not in use can be altered, so its consumer has to reconnect once."""
+        """Set the option `failover` of a slot.
+
+        Only a slot that is not in use can be altered, so its consumer has to reconnect once.
+        """
         with suppress(psycopg.Error), self._connect(primary.name, replication="database") as connection:
             self._end_reader(primary, name)
             connection.execute(sql.SQL("ALTER_REPLICATION_SLOT {} (FAILOVER true)").format(sql.Identifier(name)))
 
     def _end_reader(self, server: Server, name: str) -> None:
-        """End the process that read the slot when it was observed: another keeper may be using it by now."""
+        """End the process that read the slot when it was observed: another `SlotSync` may be using the slot by now."""
         statement = (
             "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = {} AND active_pid = {}"
         )

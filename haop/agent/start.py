@@ -43,7 +43,10 @@ def main() -> None:
 
 
 def _prepare(data: Path) -> None:
-    """A container sees a later mount only after a restart, so it exits instead of waiting."""
+    """Exit if the data directory's disk is not mounted; else record the mount, and remove stale lock files.
+
+    Waiting would not help: a container sees a later mount only after a restart.
+    """
     if not data_directory.is_mounted(data):
         from haop.agent.wal_saver import log  # noqa: PLC0415 - see above
 

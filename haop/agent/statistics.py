@@ -23,7 +23,9 @@ class Settings(TypedDict):
 
 
 def restore(settings: Settings, node: str) -> None:
-    """A table that is locked, or fails, is left out.
+    """Analyse the tables of a promoted node whose autovacuum counters are still those of a standby.
+
+    A table that is locked, or fails, is left out.
 
     Raises:
         psycopg.Error: the node does not answer, or is not the primary yet.

@@ -38,7 +38,10 @@ def encoded(text: str) -> str:
 
 
 def tls_context(folder: Path, client: str) -> ssl.SSLContext:
-    """Trusts only the folder's `ca.crt`, checks the server's name, and presents the certificate of that name."""
+    """Return a TLS context that presents the certificate `client`, and checks the server's name.
+
+    The context trusts only the folder's `ca.crt`.
+    """
     context = ssl.create_default_context(cafile=str(folder / "ca.crt"))
     context.load_cert_chain(folder / f"{client}.crt", folder / f"{client}.key")
     return context

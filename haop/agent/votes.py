@@ -97,5 +97,8 @@ def _is_obsolete(term: Term, view: View, host: Host) -> bool:
 
 
 def _is_unanimous(view: View) -> bool:
-    """A majority is not enough: one standby confirms a commit. Without voters, any standby or an archive does."""
+    """Return whether there are voters, and all of them have voted in the present term.
+
+    A majority is not enough: one standby confirms a commit. Without voters, any standby or an archive does.
+    """
     return bool(view.voters) and all(name in view.votes and view.votes[name].term == view.term for name in view.voters)

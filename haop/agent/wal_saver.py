@@ -37,16 +37,16 @@ def find(config: etcd.Document, conninfo: str) -> Diverged | None:
     return diverged_wal.find(Path(settings["bin_dir"]), segments, history_of(config, conninfo))
 
 
-def keep(config: etcd.Document, wal: Diverged, store: Callable[[Path, Path], object]) -> None:
+def save(config: etcd.Document, wal: Diverged, store: Callable[[Path, Path], object]) -> None:
     """Keep the WAL, by copying or linking with `store`, and record the loss. It waits for etcd, and can be repeated.
 
     Raises:
         OSError: the WAL cannot be kept.
     """
     node, now, keys = config["name"], datetime.now(UTC), etcd.Keys.of_patroni(config)
-    home = Path(f"{config['postgresql']['data_dir']}.discarded")
+    discarded = Path(f"{config['postgresql']['data_dir']}.discarded")
     extent = f"{wal.timeline}-{lsn_of(wal.begin)}-{lsn_of(wal.end)}".replace("/", "_")
-    folder = next(home.glob(f"{extent}-*"), home / f"{extent}-{now:%Y%m%dT%H%M%SZ}")
+    folder = next(discarded.glob(f"{extent}-*"), discarded / f"{extent}-{now:%Y%m%dT%H%M%SZ}")
     kept = f".haop/salvage/{node}-{folder.name} of the first operator to run haop salvage list or haop up"
     loss = acknowledged_loss(config, wal, kept=kept)
     if not folder.exists():
@@ -88,6 +88,7 @@ def loss_of(
 
 
 def report(keys: etcd.Keys, loss: etcd.Document) -> None:
+    """Record a loss in etcd as open, once etcd answers."""
     write(keys, "losses/open/{node}-{timeline}-{begin}-{end}".format_map(loss), json.dumps(loss))
 
 
@@ -102,7 +103,10 @@ def write(keys: etcd.Keys, name: str, value: str | None) -> None:
 
 
 def _patiently(request: Callable[[], T]) -> T:
-    """Nothing is discarded before etcd has answered. Patroni knew the leader a moment ago, so it soon does."""
+    """Repeat a request until etcd answers, and return the result.
+
+    Nothing is discarded before etcd has answered. Patroni knew the leader a moment ago, so it soon does.
+    """
     while True:
         try:
             return request()
@@ -133,7 +137,10 @@ def history_of(config: etcd.Document, conninfo: str) -> list[Span]:
 
 
 def _fill(folder: Path, wal: Diverged, store: Callable[[Path, Path], object], loss: etcd.Document | None) -> None:
-    """The folder gets its name when it is complete. It has the loss, too: etcd may lose its data."""
+    """Create the folder with the WAL segments and the record of the loss, and flush it.
+
+    The folder gets its name when it is complete. It has the loss because etcd may lose its data.
+    """
     making = folder.with_name(".making")
     shutil.rmtree(making, ignore_errors=True)
     try:

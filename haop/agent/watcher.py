@@ -48,7 +48,7 @@ class Watcher:
     def __init__(self, settings: Settings) -> None:
         self.nodes = settings["nodes"]
         self.project = f"com.docker.compose.project={settings['project']}"
-        self.guest = f"{reporter.GUEST}={settings['project']}"
+        self.adopted_label = f"{reporter.ADOPTED_SERVICE_OF}={settings['project']}"
         self.etcd = settings["etcd"]
         self.key = encoded(settings["key"])
         self.docker = docker.from_env()
@@ -94,13 +94,16 @@ class Watcher:
             return [*self.docker.containers.list(all=True, filters={"label": [*labels]}, ignore_removed=True)]
 
         found = {container.labels.get(SERVICE, ""): container for container in labelled(self.project)}
-        for guest in labelled(self.guest, "com.docker.compose.oneoff=False"):
-            if guest.labels.get("io.haop.adopted") == guest.labels.get("com.docker.compose.project"):
-                found.setdefault("endpoint", guest)
+        for adopted in labelled(self.adopted_label, "com.docker.compose.oneoff=False"):
+            if adopted.labels.get("io.haop.adopted") == adopted.labels.get("com.docker.compose.project"):
+                found.setdefault("endpoint", adopted)
         return found
 
     def start_failed(self) -> None:
-        """Docker gives up on a container whose start has failed, as without its disk. Only then it keeps an error."""
+        """Start the containers with a restart policy whose last start has failed, as without their disk.
+
+        Docker gives up on such a container, and only then keeps an error in its state.
+        """
         for name, container in self.containers().items():
             state, policy = container.attrs["State"], container.attrs["HostConfig"]["RestartPolicy"]["Name"]
             if has_exited(container) and state["Error"] and policy not in {"", "no"}:
@@ -109,6 +112,7 @@ class Watcher:
                     LOG.warning("%s could not start before, and is started", name)
 
     def put(self, key: str, value: str) -> None:
+        """Set a key in etcd."""
         self.etcd_kv("put", {"key": encoded(key), "value": encoded(value)})
 
     def etcd_kv(self, method: str, document: Document) -> Document:
@@ -135,7 +139,7 @@ def defragment(watcher: Watcher, lock: str) -> None:
     """Shrink the files of etcd's members: compaction frees pages, but the quota counts the whole file.
 
     A member is unavailable while it is defragmented. So all members must answer before each step, and only the watcher
-    that acquires the key `lock` does the work. Any error aborts the round.
+    that acquires the key `lock` does the work. Any error aborts the defragmentation.
     """
 
     def fragmented() -> list[str]:
@@ -165,6 +169,7 @@ def defragment_forever(settings: Settings) -> None:
 
 
 def start_failed_forever(settings: Settings) -> None:
+    """Periodically start the containers whose last start has failed."""
     while True:
         time.sleep(START_SECONDS)
         try:
@@ -190,8 +195,8 @@ def report_forever(settings: Settings) -> None:
         time.sleep(reporter.INTERVAL_SECONDS)
 
 
-def keep_slots_forever(settings: Settings) -> None:
-    """Keep the logical slots, and resume after any error.
+def sync_slots_forever(settings: Settings) -> None:
+    """Synchronize the logical slots in an endless loop, and resume after any error.
 
     A host that is cut off from etcd does nothing: its consumers must go on waiting for a standby that may be promoted.
     """
@@ -201,7 +206,7 @@ def keep_slots_forever(settings: Settings) -> None:
             watcher = Watcher(settings)
             while True:
                 if watcher.etcd_kv("range", {"key": watcher.key}):
-                    slot_sync.keep()
+                    slot_sync.sync()
                 time.sleep(slots.INTERVAL_SECONDS)
         except Exception as error:  # noqa: BLE001 - no error may stop the thread
             LOG.warning("logical slots: %s", error)
@@ -224,7 +229,7 @@ def end_pauses_forever(settings: Settings) -> None:
 
 
 def analyse_forever(settings: Settings) -> None:
-    """Once each time that a node of this host has got the leader key."""
+    """Restore autovacuum's counters each time that a node of this host has got the leader key."""
     keys, done = patroni_keys(settings), None
     while True:
         time.sleep(LOOK_SECONDS)
@@ -253,7 +258,7 @@ def main() -> None:
         voter = fast_failover.Voter(settings["fast_failover"], settings["project"], settings["etcd"])
         Thread(target=voter.run, daemon=True).start()
     if "slots" in settings:
-        Thread(target=keep_slots_forever, args=(settings,), daemon=True).start()
+        Thread(target=sync_slots_forever, args=(settings,), daemon=True).start()
     if "report" in settings:
         Thread(target=report_forever, args=(settings,), daemon=True).start()
     while not docker_socket.is_replaced():

@@ -440,7 +440,10 @@ def read_with_copy(connection: BoundedConnection, table: TableName, *, contents:
 
 
 def _chunks_sql(table: TableName) -> sql.Composable:
-    """Counting the rows of a table reads no page of its TOAST table."""
+    """Return the SQL expression that counts a table's TOAST chunks.
+
+    Counting the rows of a table reads no page of its TOAST table.
+    """
     if not table.toast:
         return sql.Literal(0)
     return sql.SQL("(SELECT count(*) FROM {})").format(sql.Identifier("pg_toast", table.toast))

@@ -85,7 +85,7 @@ def _check_database(
         done = {each.table.oid for each in compared if primary.name in each.nodes(Contents) and not contents}
         readings = _readings(cluster, [primary], database, report, contents=contents, without=done)
     except ConnectionFailed as error:
-        # The primary's catalogue may be damaged. The superuser is not subject to limits of connections.
+        # The primary's system catalogs may be damaged. The superuser is not subject to limits of connections.
         admin = replace(cluster.accounts.admin, database=database)
         if not _lists_tables(primary, admin) and _lists_tables(replaced, admin):
             message = f"{node} can list the tables of {database}, but {primary.name} cannot: {error.message}"
@@ -126,7 +126,10 @@ def _readings(
 
 
 def _require_all_rows(readings: Sequence[Reading], primary: str, node: str) -> None:
-    """A page of zeros is valid, so its rows are missing without an error."""
+    """Refuse if the node has more rows or TOAST chunks of a table than the primary.
+
+    A page of zeros is valid, so its rows are missing without an error.
+    """
     for reading in readings:
         match reading.answers[primary], reading.answers[node]:
             case Contents() as kept, Contents() as lost if lost.rows > kept.rows or lost.chunks > kept.chunks:

@@ -86,7 +86,10 @@ def _without_good_copy(reading: Reading, *, has_backups: bool) -> str:
 
 
 def _undecided(reading: Reading) -> str:
-    """More rows prove nothing: a lost write can also bring deleted rows back."""
+    """Return the hint for a table that differs: save and compare each node's rows before any rebuild.
+
+    More rows prove nothing: a lost write can also bring deleted rows back.
+    """
     saves = "; ".join(save_command(reading, node) for node in reading.nodes(Contents))
     return (
         f"rebuild no node yet: the primary can be the wrong one; save and compare each node's rows of {reading.title}: "

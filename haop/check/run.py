@@ -78,7 +78,7 @@ def check(
 
 
 def _logins(cluster: Cluster, database: str | None, role: str | None) -> list[Login]:
-    """The logins to try. That of the application needs none by default: a finding covers it."""
+    """Return the logins to test. The application's login is left out by default: a finding covers it."""
     spec = cluster.project.spec
     if role is not None:
         return [cluster.accounts.declared(spec.database_and_role(database, role)[0], role)]
@@ -141,7 +141,10 @@ class _CheckRun:
         return [(name, is_open) for name, is_open in found.items() if only in {None, name}]
 
     def add_reader(self) -> None:
-        """The first release had no role for reading tables, and its clusters are checked before any `haop up`."""
+        """Create haop's role for reading tables, if it is missing.
+
+        The first release had no role for reading tables, and its clusters are checked before any `haop up`.
+        """
         with connected(self.primary.endpoint, self.admin, answer_seconds=self.patience) as link:
             if link.execute("SELECT 1 FROM pg_roles WHERE rolname = %s", [roles.READER]).fetchone():
                 return

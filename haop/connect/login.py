@@ -13,6 +13,8 @@ from haop.model.settings import SUPERUSER
 
 @dataclass(frozen=True, slots=True)
 class Login:
+    """The node, role, database and arguments of a psql session."""
+
     node: str
     arguments: Sequence[str]  # for psql
     is_superuser: bool

@@ -108,7 +108,10 @@ def psql(
 
 
 def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[str, str]:
-    """Environment variables instead of arguments, so that the user's arguments after `--` override them."""
+    """Return libpq's environment variables for a session on the node.
+
+    They are no arguments, so that the user's arguments after `--` override them.
+    """
     endpoint, ca = cluster.runtime.endpoint(node), cluster.accounts.admin.ca
     public = cluster.project.spec.compatibility.psql_superuser
     user = cluster.secrets.admin_user if superuser else cluster.project.spec.owner

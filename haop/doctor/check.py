@@ -1,4 +1,4 @@
-"""A check of `haop doctor`, and its result. The catalogue has its title and its reason."""
+"""A check of `haop doctor`, and its result. `haop.catalogue` has its title and its reason."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
@@ -52,7 +52,7 @@ class Diagnosis:
 
     @property
     def outcome(self) -> CheckOutcome:
-        """A check with a gap and no finding is "not examined", never "passed"."""
+        """The outcome of the check: with a gap and no finding it is "not examined", never "passed"."""
         if self.findings:
             return CheckOutcome.FOUND
         return CheckOutcome.NOT_EXAMINED if self.gaps else CheckOutcome.PASSED
@@ -86,15 +86,15 @@ def checking(group: Group, code: str, *, runtime: str | None = None) -> Callable
 
 
 def error(message: str, *, node: str | None = None, hint: str) -> Finding:
-    """Clients are affected, or would be by the next failure."""
+    """Return an error: clients are affected, or would be by the next failure."""
     return Finding(code=_CODE_OF_CHECK, severity=Severity.ERROR, message=message, node=node, hint=hint)
 
 
 def warning(message: str, *, node: str | None = None, hint: str) -> Finding:
-    """The cluster provides less than `haop.toml` specifies."""
+    """Return a warning: the cluster provides less than `haop.toml` specifies."""
     return Finding(code=_CODE_OF_CHECK, severity=Severity.WARNING, message=message, node=node, hint=hint)
 
 
 def info(message: str, *, node: str | None = None, hint: str) -> Finding:
-    """No problem; for information only."""
+    """Return a finding that is no problem, for information only."""
     return Finding(code=_CODE_OF_CHECK, severity=Severity.INFO, message=message, node=node, hint=hint)

@@ -61,11 +61,12 @@ class Examination:
         return sum(finding.severity is severity for finding in self.findings)
 
     def ended(self, outcome: CheckOutcome) -> tuple[Diagnosis, ...]:
+        """Return the checks that ended with this outcome."""
         return tuple(diagnosis for diagnosis in self.diagnoses if diagnosis.outcome is outcome)
 
 
 def _repeats(finding: Finding, others: Sequence[Finding]) -> bool:
-    """Whether it is information that another finding about the same node gives, too."""
+    """Return whether a finding is information that another finding about the same node gives, too."""
     entry = catalogue.find(finding.code)
     covering = entry.covered_by if entry and finding.severity is Severity.INFO else ()
     return any(other.code in covering and other.node == finding.node for other in others)

@@ -66,7 +66,7 @@ class ProtectionFacts:
     boot: tuple[str, str] | None = None  # why Docker or the guard would not start at boot
     backups: Health | Gap = field(default_factory=lambda: Gap("not examined"))
     notifier: tuple[str, str] | None = ("not examined", "haop status")  # why no message would be sent
-    relation: Pairing | None = None  # with a cluster on another machine
+    pairing: Pairing | None = None  # with a cluster on another machine
     uncopied_files: tuple[str, ...] | Gap = ()  # the application's mounts that no other machine has
     proofs: Mapping[str, datetime] = field(default_factory=dict)  # by drill: when it has last passed
 

@@ -96,7 +96,7 @@ def _gitignore(project: Project, facts: Facts) -> Iterator[Fix]:
 
 
 def _stack(project: Project, facts: Facts) -> Iterator[Fix]:
-    """Nothing is rendered if a file was edited by hand."""
+    """Yield the fix that renders a stale `stack/`, unless a file was edited by hand."""
     stack = facts.project.stack
     if isinstance(stack, Gap) or stack.edited or not (stack.stale or stack.mounts_missing):
         return

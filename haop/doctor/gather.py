@@ -94,7 +94,7 @@ def _with_cluster(project: Project, cluster: Cluster) -> Facts:
 
 
 def _without_cluster(project: Project, gap: Gap) -> Facts:
-    """Only the folder and the machine can be examined, as without a usable `.env`."""
+    """Gather the facts of the project folder and the machine only, as when `.env` is unusable."""
     each_node = dict.fromkeys(_node_names(project), gap)
     return Facts(
         spec=project.spec,
@@ -139,7 +139,10 @@ def _disks_and_containers(cluster: Cluster) -> tuple[DiskResults, ContainerResul
 
 
 def _unobserved_nodes(cluster: Cluster, gap: Gap) -> _Nodes:
-    """`haop status` has failed. The disks of local processes need neither a server nor Docker."""
+    """Return gaps for the nodes' facts after `haop status` has failed, but examine local disks.
+
+    The disks of local processes need neither a server nor Docker.
+    """
     project = cluster.project
     each_node = dict.fromkeys(_node_names(project), gap)
     disks = each_node if project.spec.deployment.in_containers else _local_disks(cluster)
@@ -178,7 +181,7 @@ def _stale(cluster: Cluster, observed: ClusterStatus) -> Mapping[str, str | Gap]
 
 
 def _attempt(read: Callable[[], T]) -> T | Gap:
-    """The result, or a gap with the error."""
+    """Call `read`, and return its result, or a gap with its error."""
     try:
         return read()
     except (HaopError, OSError) as problem:

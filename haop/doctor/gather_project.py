@@ -1,4 +1,4 @@
-"""Examines the project's folder: modes of secret files, `stack/`, files that git tracks."""
+"""Examines the project folder: modes of secret files, `stack/`, files that git tracks."""
 
 import os
 import shutil
@@ -67,7 +67,7 @@ def examine(
 
 
 def from_here(folder: Path) -> Path:
-    """Its path relative to the current folder."""
+    """Return a folder's path relative to the current folder."""
     try:
         return Path(os.path.relpath(folder))
     except OSError:  # the current folder was deleted
@@ -144,7 +144,10 @@ def _writable(project: Project) -> Iterator[tuple[str, int]]:
 
 
 def _links(project: Project) -> Iterator[tuple[str, str]]:
-    """Only the data directory itself may be a link, to another disk."""
+    """Yield the path and the target of each unexpected symbolic link in the nodes' folders.
+
+    Only the data directory itself may be a link, to another disk.
+    """
     for path in sorted(NODE_FOLDERS.path(project).glob("*/*")):
         with suppress(OSError):
             if path.name != "data":

@@ -29,7 +29,7 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
         boot=_boot(project),
         backups=_backups(cluster),
         notifier=_notifier(cluster),
-        relation=own,
+        pairing=own,
         uncopied_files=gather_files.examine(project),
         proofs=_proofs(project) | _proof_of_follower(project, own),
     )
@@ -74,14 +74,20 @@ def _notifier(cluster: Cluster) -> tuple[str, str] | None:
 
 
 def _guard(project: Project) -> tuple[str, str] | None:
-    """On one machine the notifier sees the cluster through the guard."""
+    """Return a reason and a hint if the cluster needs a guard that is stopped or stalled.
+
+    On one machine the notifier sees the cluster through the guard.
+    """
     guard = process.running_guard(project)
     is_working = guard is not None and not process.stalled(project, guard)
     return None if is_working or not project.spec.deployment.has_guard else ("the guard does not run", "haop up")
 
 
 def _proofs(project: Project) -> dict[str, datetime]:
-    """A promotion by the drill itself proves no automatic failover."""
+    """Return when each drill last passed.
+
+    A run in which the drill itself promoted is left out: it proves no automatic failover.
+    """
     reports = reversed(history.history(project).reports)
     unaided = (each for each in reports if each.promoted_by != Promoter.DRILL)
     passed = {each.fault: each.at for each in unaided if each.verdict.result is Result.PASSED}

@@ -35,7 +35,7 @@ class Answer:
 
 
 def answers(facts: Facts) -> tuple[Answer, ...]:
-    """For a crashed server, a reboot, a dropped table, a lost machine, and whether a message is sent."""
+    """Return whether a crash, a reboot, a dropped table and a lost machine are covered, and a message is sent."""
 
     def answer(
         key: str,
@@ -61,7 +61,7 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         (ALERT,),
         Hint("haop drill alert standby-not-streaming", "drill"),
     )
-    if (own := facts.protection.relation) and not own.is_ended:
+    if (own := facts.protection.pairing) and not own.is_ended:
         reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
         where = "" if facts.spec.follows else f"on {own.peer}: "
         how = f"all but its last commits, after haop promote on {'this machine' if facts.spec.follows else own.peer}"
@@ -100,7 +100,10 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
 
 
 def _with_files(facts: Facts, machine: Answer) -> Answer:
-    """Yes or no is about the database: the operator may copy the application's files with other tools."""
+    """Add to the answer about a lost machine which of the application's files would be lost.
+
+    Yes or no is about the database: the operator may copy the application's files with other tools.
+    """
     match facts.protection.uncopied_files:
         case Gap(applies=False):
             files = "haop has no copy of the application's files, such as uploads"

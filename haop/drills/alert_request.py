@@ -14,6 +14,7 @@ from haop.system.progress import Progress
 
 
 def choose(cluster: Cluster, names: list[str], *, heartbeat: bool) -> tuple[AlertDrill, ...]:
+    """Return the named alert drills; without names all supported drills, and with `heartbeat` none."""
     if heartbeat and names:
         raise Refused("--heartbeat breaks nothing, so no alert can be chosen", hint="omit one of them")
     channel.require_configured(cluster)

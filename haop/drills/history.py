@@ -84,7 +84,7 @@ def find(project: Project, wanted: str) -> Path:
 
 
 def load(path: Path) -> Report:
-    """Like `read`, but with an error message and a hint for the operator.
+    """Read the report in a file; a failure has an error message and a hint for the operator.
 
     Raises:
         HaopError: the file is not a drill report.

@@ -232,7 +232,10 @@ def _unconfirmed_fault(ledger: Ledger) -> tuple[str, ...]:
 
 
 class Result(StrEnum):
-    """Inconclusive: something could not be measured, which is never a success."""
+    """The result of a drill.
+
+    Inconclusive: something could not be measured, which is never a success.
+    """
 
     PASSED = "passed"
     MISSED = "missed"

@@ -1,4 +1,4 @@
-"""Around the runs of `haop drill`: what is required and asked before them, and what remains if they stop early."""
+"""Checks and confirms a request of `haop drill`, runs it, and reports the finished runs if it stops early."""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -345,13 +345,13 @@ class DrillRun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """Which drills to run, and how often. Each round has every drill once."""
+    """Which drills to run, and how often. Each repetition has every drill once."""
 
     drills: tuple[Drill, ...]
     repeat: int = 1
     unavailable: Mapping[str, str] = field(default_factory=dict)  # drills that this cluster cannot run, and why
     options: DrillOptions | None = None
-    seed: int | None = None  # for the order within each round, and for the instant of each fault
+    seed: int | None = None  # for the order within each repetition, and for the instant of each fault
 
     def suite(self, reports: Sequence[Report], stopped: str | None = None) -> Suite:
         """The runs so far, by drill."""

@@ -97,7 +97,10 @@ def endpoint_over_hosts(cluster: Cluster, target: str) -> tuple[running.Running,
 
 
 def _over_hosts(cluster: Cluster, target: str, *, loses_host: bool) -> Route | None:
-    """Through ssh: an endpoint may admit only the clients of its own host."""
+    """Return the route to an endpoint of a cluster over several hosts; None if the drill can use no endpoint.
+
+    The route goes through ssh: an endpoint may admit only the clients of its own host.
+    """
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - only needed over hosts
 
     spec, found = cluster.project.spec, endpoint_over_hosts(cluster, target)

@@ -1,4 +1,4 @@
-"""The hooks of logical replication, and the guard's thread that keeps the slots."""
+"""The hooks of logical replication, and the guard's thread for the slot sync."""
 
 import threading
 from collections.abc import Iterator
@@ -37,21 +37,27 @@ def slot_sync(cluster: Cluster) -> closing[SlotSync]:
 
 
 def keep_until(cluster: Cluster, until: threading.Event) -> None:
-    """Keep the slots, also while a command runs: a consumer must not wait for a standby that the command stops."""
+    """Synchronize the slots until the event is set.
+
+    The sync goes on while a command runs: a consumer must not wait for a standby that the command stops.
+    """
     with slot_sync(cluster) as slots:
         while not until.wait(INTERVAL_SECONDS):
-            slots.keep()
+            slots.sync()
 
 
-def _keep_once(cluster: Cluster) -> None:
-    """For a cluster without a guard, and so that the command's result shows the new state."""
+def _sync_once(cluster: Cluster) -> None:
+    """Synchronize the slots once: for a cluster without a guard, and so that a command's result shows the new state."""
     if cluster.project.spec.logical:
         with slot_sync(cluster) as slots:
-            slots.keep(record_now=True)
+            slots.sync(record_now=True)
 
 
 def _was_logical(project: Project) -> bool:
-    """A cluster of an earlier release has no applied copy; `stack/` has what it runs."""
+    """Return whether the cluster was last started with logical replication.
+
+    A cluster of an earlier release has no applied configuration; `stack/` has what it runs.
+    """
     with suppress(BadConfiguration):
         if (running := peek(project.root)) and running.is_applied and running.spec.logical:
             return True
@@ -79,10 +85,10 @@ class LogicalFeature(Feature):
         if cluster.project.spec.logical and (primary := cluster.engine.observe().primary):
             with connected(primary.endpoint, cluster.accounts.admin) as connection:
                 connection.execute(query("logical/consumer_timeout"))
-        _keep_once(cluster)
+        _sync_once(cluster)
 
     def after_failover(self, cluster: Cluster, promotion: Promotion) -> None:
-        _keep_once(cluster)
+        _sync_once(cluster)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         spec = cluster.project.spec
@@ -102,7 +108,10 @@ class LogicalFeature(Feature):
         yield from findings.left_behind(spec, primary, [each for each in servers.values() if each.standby])
 
     def switchover_warnings(self, cluster: Cluster, switch: Switch) -> Iterator[Finding]:
-        """Also without the key in haop.toml: `wal_level` may come from ALTER SYSTEM."""
+        """Yield a finding for the logical slots that the switchover would leave behind.
+
+        Slots may exist without the key in haop.toml: `wal_level` may come from ALTER SYSTEM.
+        """
         spec = cluster.project.spec
         with suppress(HaopError), cluster.connected(switch.old) as session:  # only a shortcut, which spares two logins
             if not session.execute("SELECT FROM pg_replication_slots WHERE slot_type = 'logical'").rowcount:
@@ -128,7 +137,7 @@ class LogicalFeature(Feature):
         with slot_sync(cluster) as slots:
 
             def candidates() -> tuple[Server | None, list[Server]]:
-                servers = slots.keep(record_now=True)
+                servers = slots.sync(record_now=True)
                 return only_primary(servers), [s for s in servers.values() if s.standby and new in {None, s.name}]
 
             def missing() -> list[str]:
@@ -164,9 +173,10 @@ class LogicalFeature(Feature):
                     slots.disconnect_consumers(node)
 
         yield disconnecting if cluster.project.spec.logical else note
-        _keep_once(cluster)
+        _sync_once(cluster)
 
     def acknowledge(self, project: Project) -> list[str]:
+        """Clear the records of lost slots and subscription positions, and return a description of each loss."""
         lost = [*(self._forget_slots(project) if project.spec.logical else ())]
         if (replaced := replacement.read(project)) and replaced.subscriptions:
             replacement.write(project, replace(replaced, subscriptions=()))

@@ -1,4 +1,4 @@
-"""The settings of the keeper of logical slots: for the watcher of each host, and for this machine."""
+"""The settings of the slot sync: for the watcher of each host, and for this machine."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +14,10 @@ from haop.project import Secrets
 
 
 def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
-    """Only a host with a node gets the superuser's password: it has it anyway."""
+    """Return the slot sync's part of a host's watch.json.
+
+    Only a host with a node gets the superuser's password: it has it anyway.
+    """
     if not spec.logical or host.name not in {spec.host_of(node.name) for node in spec.nodes}:
         return {}
 

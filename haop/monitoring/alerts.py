@@ -64,7 +64,10 @@ class Alert:
 
     @property
     def selectors(self) -> tuple[Selector, ...]:
-        """The findings that raise it. `OTHER` has none: it takes what no other alert selects."""
+        """The selectors of the findings that raise this alert.
+
+        `OTHER` has none: it takes what no other alert selects.
+        """
         return () if self is OTHER else _selectors(self.name)
 
 

@@ -58,7 +58,7 @@ class Notify(Sidecar):
         return made
 
     def standbys(self, hosts: Sequence[str]) -> Mapping[str, Sidecar]:
-        """Notifiers without Prometheus; see `election.py`."""
+        """Return the standby notifiers for these hosts, which have no Prometheus; see `election.py`."""
         return {f"{Notify.name}-{host}": Notify(host=host) for host in hosts[:_STANDBYS]}
 
     def service(self, context: SidecarContext) -> Service:
@@ -139,10 +139,10 @@ def service_name(spec: ClusterSpec) -> str | None:
 
 
 def notifiers(spec: ClusterSpec) -> list[str]:
-    """That container, and over several hosts its standbys."""
+    """Return the names of the notifier's container and, over several hosts, of its standbys."""
     return [name for name, sidecar in spec.sidecars.items() if isinstance(sidecar, Notify)]
 
 
 def addresses_digest(urls: Iterable[str]) -> str:
-    """To compare two lists of addresses without showing them."""
+    """Return a digest by which two lists of addresses can be compared without showing them."""
     return hashlib.sha256(" ".join(dict.fromkeys(urls)).encode()).hexdigest()

@@ -126,7 +126,10 @@ def _servers(port: int) -> list[Callable[[], None]]:
 
 
 def _await_start(view: program.View) -> None:
-    """`haop up` starts this container before the nodes and the guard: that is no outage, unless it lasts."""
+    """Wait, for a limited time, until the cluster has started.
+
+    `haop up` starts this container before the nodes and the guard: that is no outage, unless it lasts.
+    """
 
     def has_started() -> bool:
         with suppress(HaopError, OSError):  # only ends a wait; afterwards the alerts report it
@@ -159,7 +162,10 @@ def _secret(name: str) -> str:
 
 
 def _run_prometheus(port: int, exported: Iterable[str]) -> None:
-    """Its rules are only shown on its page: the notifier sends the messages."""
+    """Write Prometheus' configuration and rules, and run Prometheus.
+
+    Its rules are only shown on its page: the notifier sends the messages.
+    """
     exporters = [
         {"targets": [f"127.0.0.1:{port + EXPORTER_OFFSET + index}"], "labels": {"node": node}}
         for index, node in enumerate(exported)

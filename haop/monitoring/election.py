@@ -18,7 +18,10 @@ _LEASE_SECONDS, _RENEWAL_SECONDS = 8, 2.0
 
 
 class Election:
-    """One notifier's part. Its keys are not below Patroni's prefix, whose keys every Patroni holds in memory."""
+    """One notifier's part in the election of the sender.
+
+    Its keys are not below Patroni's prefix, whose keys every Patroni holds in memory.
+    """
 
     def __init__(self, members: Sequence[Endpoint], tls: Path, cluster: str, name: str) -> None:
         self._members, self._tls, self._name = members, tls, name

@@ -26,6 +26,8 @@ _NEVER_PLANNED = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expected:
+    """The kinds of findings that planned work explains."""
+
     outage: bool = False  # writes fail
     rebuilding: bool = False  # the standbys, the backups and the other services have yet to take their new roles
 
@@ -33,13 +35,14 @@ class Expected:
         return Expected(outage=self.outage or other.outage, rebuilding=self.rebuilding or other.rebuilding)
 
     def after(self, seconds: float) -> "Expected":
-        """What is left when the work has lasted so long: a command may hang, or be suspended."""
+        """Return what is still expected once the work has lasted `seconds`: a command may hang, or be suspended."""
         return Expected(
             outage=self.outage and seconds < _OUTAGE_SECONDS,
             rebuilding=self.rebuilding and seconds < _REBUILDING_SECONDS,
         )
 
     def others(self, findings: Iterable[Finding]) -> tuple[Finding, ...]:
+        """Return the findings that the planned work does not explain."""
         return tuple(each for each in findings if not self._includes(each))
 
     def _includes(self, finding: Finding) -> bool:
@@ -56,7 +59,10 @@ _HAND_OVER = Expected(outage=True, rebuilding=True)
 
 
 def of(project: Project) -> Expected:
-    """What is expected at this moment. A `haop promote` that has changed no role yet may be waiting at its question."""
+    """Return the kinds of findings that planned work explains at this moment.
+
+    A `haop promote` that has changed no role yet may be waiting at its question.
+    """
     if not (project.spec.has_link and (stage := pairing.stage_of(project.records))):
         return NOTHING
     contact = pairing.contact(project.records)

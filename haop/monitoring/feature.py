@@ -53,7 +53,7 @@ class MonitoringFeature(Feature):
                         roles.ensure_passwords(link, {EXPORTER: password})
 
     def stop(self, cluster: Cluster) -> bool:
-        """The guard has just been stopped; the notifier's container goes on."""
+        """Tell the notifier's container, which keeps running, that the guard has just been stopped on purpose."""
         if cluster.deployment.has_guard and service_name(cluster.project.spec):
             planned_stop.begin(_shared_folder(cluster))
         return False

@@ -49,11 +49,11 @@ from haop.system.waiting import in_background
 
 _CACHED_SECONDS, _STALE_SECONDS, _CONNECT_SECONDS = 1.0, 90.0, 1.5
 _LATE_SECONDS = 30.0  # of a report; with the delay of the alert, less than a minute
-_GUEST_SECONDS = 5.0  # as often as the watchers report
+_ADOPTED_SERVICE_SECONDS = 5.0  # as often as the watchers report
 
 
-class _ReportedGuests(HostAdoptedEndpoints):
-    """The application's services on the hosts; no watcher reports those of other machines."""
+class _ReportedAdoptedEndpoints(HostAdoptedEndpoints):
+    """The adopted services on the hosts; no watcher reports the adopted services of other machines."""
 
     def __init__(self, project: Project, reports: Callable[[], Mapping[str, Any]]) -> None:
         super().__init__(project, {})
@@ -81,7 +81,7 @@ class ReportedRuntime(HostsRuntime):
 
     def __init__(self, project: Project) -> None:
         super().__init__(project, "")
-        self._guests = _ReportedGuests(project, self._all_reports)
+        self._guests = _ReportedAdoptedEndpoints(project, self._all_reports)
         self._lock = threading.Lock()
         self._read_at = -_CACHED_SECONDS
         # For each host: its report, and when it changed. By this machine's clock, because the hosts' may differ.
@@ -107,12 +107,13 @@ class ReportedRuntime(HostsRuntime):
             return Gap(f"{name}: {error.message}")
 
     def run_script(self, service: Service, *arguments: str) -> str:
+        """Return the script's output from the watcher's report; nothing is run."""
         return _output(self._report(service.name), service.name, *arguments)
 
     def logs(
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
-        """Only the recent errors of writes on a standby."""
+        """Return the only log lines that watchers report: the recent errors of writes on a standby."""
         for name in filter(self._has_report, names):
             yield from log.parse(self._report(name)["read_only_errors"].get(name, ()), name)
 
@@ -146,7 +147,10 @@ class ReportedRuntime(HostsRuntime):
             return [host for host, answers in zip(hosts, pool.map(self._answers, hosts), strict=True) if not answers]
 
     def _answers(self, host: HostSpec) -> bool:
-        """A refusal is an answer, too. A host without a port of the cluster may drop the probe: its report counts."""
+        """Return whether the host accepts or refuses a TCP connection.
+
+        A host without a port of the cluster may drop the probe: its report counts.
+        """
         ports = self._ports(host)
         if not ports and (host.name not in self._reports or self._has_report(f"{WATCHER}{host.name}", _LATE_SECONDS)):
             return True
@@ -196,7 +200,7 @@ class ReportedRuntime(HostsRuntime):
 
 class _ReportedCluster(Cluster):
     def services(self) -> Mapping[str, Service]:
-        """Only their names: the real ones need the authority's key and every password."""
+        """The services with only their names: complete services need the authority's key and every password."""
         return {name: self.sidecar(name) for name in self.project.spec.sidecars}
 
     def sidecar(self, name: str) -> Service:
@@ -211,7 +215,10 @@ class _HostsSampler(Sampler):
         self._commands: list[str] = []  # that operators are running
 
     def snapshot(self) -> Snapshot:
-        """A silent host does not wait for a refresh: its timeouts make that slow, and its failover outdates it."""
+        """Take a snapshot, and probe in parallel which hosts are silent.
+
+        A silent host does not wait for a refresh: its timeouts make that slow, and its failover outdates it.
+        """
         probe = in_background(self._runtime.silent_hosts, name="hosts")  # a scrape has no time for two timeouts
         seen = super().snapshot()
         if (silent := probe.result()) != self._silent:  # the loss of a host without a node changes no role
@@ -219,7 +226,9 @@ class _HostsSampler(Sampler):
         return replace(seen, silent_hosts=tuple(map(_silent_host, silent)))
 
     def watch_guests(self) -> None:
-        """A stop of the application's endpoint changes no role, and must not wait a minute for the next refresh.
+        """Mark the slow metrics as outdated whenever the state of an adopted service changes.
+
+        A stop of the application's endpoint changes no role, and must not wait a minute for the next refresh.
 
         It needs a thread of its own: a snapshot has no time for further timeouts of etcd.
         """
@@ -227,18 +236,21 @@ class _HostsSampler(Sampler):
         while True:
             if (states := self._runtime.adopted_endpoints.states()) != known:
                 known, self._is_outdated = states, True
-            time.sleep(scaled(_GUEST_SECONDS))
+            time.sleep(scaled(_ADOPTED_SERVICE_SECONDS))
 
     def assessment(self) -> Assessment:
         found = super().assessment()
         return replace(found, findings=(*found.findings, *self._runtime.findings(found.status)))
 
     def is_upgrading(self, found: Assessment) -> bool:
-        """The record of an upgrade is on the operator's machine."""
+        """Return whether `haop upgrade` holds the command lock in etcd.
+
+        The record of an upgrade is on the operator's machine.
+        """
         return "upgrade" in self._commands
 
     def events_after(self, known: str | None) -> Sequence[Event]:
-        """Those of all operators and of Patroni."""
+        """Return the events of all operators and of Patroni from etcd, oldest first."""
         project = self._cluster.project
         try:
             lock = f"/haop/{project.spec.name}/command"
@@ -272,7 +284,7 @@ def _explained(spec: ClusterSpec, event: Event) -> Event:
 
 
 def election(files: Path) -> Election:
-    """The part of the container with these files in the choice of the sender."""
+    """Return the election of the sender for the container that has these files."""
     spec = _spec(files)
     return Election(client.members(spec), files, spec.name, (files / "name").read_text(encoding="utf-8").strip())
 

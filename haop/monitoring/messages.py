@@ -183,6 +183,7 @@ def resolved(
 
 
 def writes_of(seen: Observation) -> Writes:
+    """Return whether, and where, the application can write according to an observation."""
     by_code = {finding.code: finding for finding in seen.findings}
     verdicts = {
         "two-primaries": "go to more than one node: stop the application",
@@ -248,7 +249,10 @@ def _title(cluster: str, text: str, *, drill: bool) -> str:
 
 
 def _body(cluster: str, seen: Observation, node: str | None, at: datetime, lines: Mapping[str, str | None]) -> str:
-    """The time is that of the problem: the message may arrive much later."""
+    """Return a message's text: cluster, machine and time, then the labelled lines.
+
+    `at` is the time of the problem: the message may arrive much later.
+    """
     machine = node if node in seen.hosts.values() else seen.hosts.get(node or seen.primary or "", seen.machine)
     head = f"Cluster {cluster} on {machine}, {at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
     return "\n".join([head, *(f"{name}: {shortened(one_line(text), _LINE)}" for name, text in lines.items() if text)])

@@ -90,7 +90,7 @@ def _slots(value: str) -> Callable[[Snapshot], Samples]:
 
 
 def _failovers(snapshot: Snapshot) -> Samples:
-    """Patroni's count as the guard's."""
+    """Yield the number of failovers by initiator and outcome; Patroni's failovers count as the guard's."""
     counts = Counter(
         ("guard" if event.action.startswith("guard") or event.actor == "patroni" else "operator", event.outcome)
         for event in snapshot.failovers

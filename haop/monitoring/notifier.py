@@ -79,13 +79,13 @@ class Notifier:
             self._deliveries = dict(stored["deliveries"])
 
     def _is_sender(self, *, ask: bool = False) -> bool:
-        """Whether to send. If another notifier has done so meanwhile, its state replaces the older news of this one."""
+        """Return whether this notifier is to send; first take over any state that another sender has written since."""
         if not self._election:
             return True
         is_sender = self._election.is_sender(ask=ask)
-        if news := self._election.news():
+        if shared := self._election.news():
             with self._lock:
-                self._restore(news)
+                self._restore(shared)
                 self._failing.clear()
                 self._store()
         return is_sender
@@ -147,7 +147,10 @@ class Notifier:
         self._deliveries = dict([*self._deliveries.items()][-_RECORDED:])
 
     def _deliver(self, recipient: Recipient, until: threading.Event) -> None:
-        """In order, so that a recovery never arrives before its problem. A new message ends the wait for a retry."""
+        """Send a recipient's queued messages in order, so that a recovery never arrives before its problem.
+
+        A new message ends the wait for a retry.
+        """
         queue, queued, failures = self._queues[recipient.key], self._queued[recipient.key], 0
         while not until.is_set():
             with self._lock:

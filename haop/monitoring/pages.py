@@ -15,7 +15,7 @@ from haop.monitoring.snapshot import Sampler
 
 
 class Pages:
-    """The two views of a sampler's snapshots."""
+    """Presents a sampler's snapshots as metrics and as an observation."""
 
     def __init__(self, sampler: Sampler) -> None:
         self._sampler = sampler
@@ -35,7 +35,7 @@ class Pages:
         return self.observation().to_json().encode()
 
     def collect(self) -> Iterator[Metric]:
-        """Called by the registry."""
+        """Yield the metrics for the registry of Prometheus' client."""
         seen = self._sampler.snapshot()
         for metric in metrics.METRICS:
             kind = CounterMetricFamily if metric.is_counter else GaugeMetricFamily

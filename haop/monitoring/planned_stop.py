@@ -21,7 +21,7 @@ _held: dict[Path, int] = {}
 
 
 def begin(folder: Path) -> None:
-    """Hold the lock until `end`, or until this process exits."""
+    """Mark a planned stop of the guard, by a lock that is held until `end` or until this process exits."""
     end(folder)
     with suppress(OSError):  # then the notifier sends its alert
         descriptor = _held[folder] = os.open(folder / _FILE, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o644)
@@ -31,17 +31,22 @@ def begin(folder: Path) -> None:
 
 
 def end(folder: Path) -> None:
+    """Release the lock of a planned stop, if this process holds it."""
     if folder in _held:
         os.close(_held.pop(folder))
 
 
 def announce_restart(folder: Path) -> None:
+    """Tell the notifier's container that the guard is about to restart."""
     with suppress(OSError):  # there is no notifier, or it sends its alert
         (folder / _RESTART_FILE).touch()
 
 
 def is_restarting(folder: Path, answered_at: float) -> bool:
-    """Whether a silent guard has announced that. One that has still answered well afterwards has failed."""
+    """Return whether a silent guard has recently announced a restart.
+
+    A guard that has still answered well after its announcement has failed.
+    """
     with suppress(OSError):
         announced_at = (folder / _RESTART_FILE).stat().st_mtime
         return answered_at < announced_at + _EXIT_SECONDS and abs(time.time() - announced_at) < _RESTART_SECONDS
@@ -49,6 +54,7 @@ def is_restarting(folder: Path, answered_at: float) -> bool:
 
 
 def is_active(folder: Path) -> bool:
+    """Return whether a command holds the lock of a planned stop that has not lasted too long."""
     with suppress(OSError), (folder / _FILE).open("rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

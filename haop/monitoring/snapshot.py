@@ -125,12 +125,15 @@ class Snapshot:
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """Those of `haop status`, and the hazards."""
+        """The findings of `haop status`, and the hazards."""
         return (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
 
     @property
     def _expected(self) -> Expected:
-        """Findings from the time of the work outlast it until the next refresh."""
+        """The kinds of findings that planned work explains, now or at the last refresh.
+
+        Findings from the time of the work outlast it until the next refresh.
+        """
         return self.expected | slow.expected if (slow := self._current_slow) else self.expected
 
     @property
@@ -141,7 +144,7 @@ class Snapshot:
 
     @property
     def _status_findings(self) -> tuple[Finding, ...]:
-        """The ones that are not about replication or hosts are at most a minute old."""
+        """The findings of `haop status`; except for replication and hosts they may be up to a minute old."""
         findings = (*assess(self.spec, self.status), *self.silent_hosts)
         if self.has_yielded:
             findings = tuple(finding for finding in findings if finding.code in _SECOND_WRITERS)
@@ -197,7 +200,7 @@ class Snapshot:
 
     @property
     def _current_slow(self) -> SlowMetrics | None:
-        """None if a node has failed, returned or changed its role since the refresh."""
+        """The slow metrics; None if a node has failed, returned or changed its role since their refresh."""
         return self.slow if self.slow and self.slow.topology == _topology(self.status) else None
 
 
@@ -319,7 +322,10 @@ class Sampler:
         return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
 
     def _is_paused(self) -> bool:
-        """Patroni's pause is known only from its finding."""
+        """Return whether automatic failover is paused.
+
+        Patroni's pause is known only from its finding.
+        """
         if self._cluster.deployment.has_guard:
             return guard_hold.paused(self._cluster.project) is not None
         return bool(self._slow and any(each.code == "guard-paused" for each in self._slow.assessment.findings))
@@ -388,7 +394,10 @@ class Sampler:
         return any(finding.code == "upgrade-running" for finding in found.findings)
 
     def _hazards(self, found: Assessment, disks: Mapping[str, DiskFacts]) -> tuple[Finding, ...]:
-        """What cannot be examined is a finding or keeps its last ones, because a missing finding counts as solved."""
+        """Return the hazards of the reachable servers and of their data directories.
+
+        What cannot be examined is a finding or keeps its last ones, because a missing finding counts as solved.
+        """
         spec, login, observed = self._cluster.project.spec, self._cluster.accounts.admin, found.status
         servers, gaps = {}, []
         for node in observed.reachable:

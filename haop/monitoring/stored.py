@@ -20,7 +20,7 @@ def notifier(cluster: Cluster) -> str | None:
 
 
 def state(cluster: Cluster) -> Any:
-    """Empty if it cannot be read."""
+    """Return the notifier's stored state; empty if it cannot be read."""
     with suppress(HaopError, OSError, ValueError):  # `haop doctor` reports a notifier without a state
         if name := notifier(cluster):
             return json.loads(
@@ -33,6 +33,6 @@ def state(cluster: Cluster) -> Any:
 
 
 def current_state(cluster: Cluster) -> Any:
-    """Empty, too, if the notifier has not yet got the addresses of `.env`."""
+    """Return the notifier's stored state; empty if it is unreadable, or was not made with the addresses of `.env`."""
     found, urls = state(cluster), cluster.secrets.values.get(NOTIFY_URLS, "").split()
     return found if found.get("addresses") == addresses_digest(urls) else {}

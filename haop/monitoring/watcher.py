@@ -31,5 +31,8 @@ def settings(spec: ClusterSpec, host: HostSpec, _secrets: Secrets) -> dict[str, 
 
 
 def reports_prefix(spec: ClusterSpec) -> str:
-    """In etcd; not below Patroni's prefix, whose keys every Patroni holds in memory."""
+    """Return the prefix of the hosts' reports in etcd.
+
+    It is not below Patroni's prefix, whose keys every Patroni holds in memory.
+    """
     return f"/haop-reports/{spec.name}/"

@@ -64,7 +64,7 @@ class Pooler(Sidecar):
         return replace(self, host=host)
 
     def service(self, context: SidecarContext) -> Service:
-        """The service's role may only look up the verifiers of other roles."""
+        """Return the PgBouncer service, whose role may only look up the verifiers of other roles."""
         password = derived_password(admin_of(context.secrets)[1], POOLER)
         size = self.size or pool_size(context.max_connections, len(poolers(context.sidecars)))
         secrets = {"password": f"{password}\n", "size": f"{size}\n", "databases": "\n".join((*context.databases, ""))}

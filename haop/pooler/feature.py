@@ -285,7 +285,10 @@ def _problem(cluster: Cluster, pooler: Pooler) -> str | None:
 
 
 def _problem_on_host(cluster: Cluster, name: str) -> str | None:
-    """Each pooler listens only on its own host. The script of an earlier release cannot be asked."""
+    """Check in the pooler's container that it leads to the primary; return the problem, or None.
+
+    Each pooler listens only on its own host. The script of an earlier release cannot be asked.
+    """
     try:
         return _TO_STANDBY if cluster.runtime.run_script(cluster.sidecar(name), "check").strip() == "on" else None
     except HaopError as error:

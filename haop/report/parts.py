@@ -62,10 +62,10 @@ class _Incomplete(HaopError):
 
 
 def gather(root: Path, documents: Mapping[str, Callable[[Project], Any]]) -> list[Part]:
-    """All parts, filtered. Changes nothing.
+    """Return all files of the report, redacted. Changes nothing.
 
     Args:
-        root: the project's folder.
+        root: the project folder.
         documents: the JSON documents of other commands, by file name.
     """
     sources = _Sources(root)

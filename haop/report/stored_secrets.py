@@ -15,7 +15,10 @@ _DAMAGED = (OSError, ValueError, TypeError)
 
 
 def read(records: Path) -> Iterator[str]:
-    """A damaged record costs only its own secrets."""
+    """Yield the passwords and other secrets in the records.
+
+    A damaged record costs only its own secrets.
+    """
     yield from (SUPERUSER_PASSWORDS.read_if_intact(records) or "").splitlines()
     for record in (AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS):
         yield from (record.read_if_intact(records) or {}).values()

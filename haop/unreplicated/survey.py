@@ -19,7 +19,7 @@ _SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Own:
-    """What each server has for itself."""
+    """What WAL does not replicate of one server: ALTER SYSTEM settings, physical slots and files."""
 
     node: str
     settings: Mapping[str, str] = field(repr=False)  # of ALTER SYSTEM; a value may hold a password

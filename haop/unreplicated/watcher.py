@@ -12,7 +12,10 @@ from haop.project import Secrets
 
 
 def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
-    """Only a host with a node gets the superuser's password: it has it anyway."""
+    """Return the part `statistics` of a host's watch.json.
+
+    Only a host with a node gets the superuser's password: it has it anyway.
+    """
     login = Login(user=secrets.admin_user, password=secrets.admin_password, ca=Path("/etc/haop/ca.crt"))
     common = {**login.parameters(), "options": session.options(session.superuser_settings(spec.postgres))}
     own = Settings(

@@ -13,7 +13,10 @@ _LOG = logging.getLogger(__name__)
 
 class WarmupFeature(Feature):
     def before_switchover(self, cluster: Cluster, new: str | None, progress: Progress, *, force: bool) -> None:
-        """Without `new` nothing is loaded: a rolling restart empties the standbys' caches afterwards."""
+        """Load the primary's cached pages on the standby `new`, if that is worthwhile.
+
+        Without `new` nothing is loaded: a rolling restart empties the standbys' caches afterwards.
+        """
         if force or new is None:
             return
         admin = cluster.accounts.admin

@@ -94,7 +94,7 @@ class Web(Sidecar):
         return self.passwords is Passwords.ENV
 
     def service(self, context: SidecarContext) -> Service:
-        """The application gets its database URLs in files or in environment variables."""
+        """Return the application's service, which gets its database URLs in files or in environment variables."""
         if missing := sorted(self._required_variables() - context.secrets.keys()):
             raise BadConfiguration(
                 f".env: {missing[0]} is missing, but [web.environment] in haop.toml uses it",
@@ -200,11 +200,11 @@ class Redis(Sidecar):
 
     @classmethod
     def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self:
-        """With Redis's default port, or the next free one."""
+        """Return the table for a new cluster, with Redis's default port or the next free port."""
         return cls(port=free_port(PORT))
 
     def service(self, context: SidecarContext) -> Service:
-        """The password is in a file that only Redis can read."""
+        """Return the Redis service, whose password is in a file that only Redis can read."""
         return Service(
             name=self.name,
             image=self.image,

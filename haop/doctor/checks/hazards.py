@@ -18,7 +18,10 @@ def _check(code: str, group: Group = Group.SERVERS, runtime: str | None = None) 
 
 @checking(Group.SERVERS, code="not-durable")
 def not_durable(facts: Facts) -> Results:
-    """While no server answers, `[postgres.parameters]` shows the setting."""
+    """Report settings that give up crash safety, such as `fsync = off`.
+
+    While no server answers, `[postgres.parameters]` shows the setting.
+    """
     yield from _of_servers(facts, "not-durable")
     if facts.reachable_servers:
         return
@@ -32,12 +35,14 @@ def not_durable(facts: Facts) -> Results:
 
 @checking(Group.SERVERS, code="settings-lower")
 def settings_lower(facts: Facts) -> Results:
+    """Report settings that are lower on a standby than on the primary."""
     yield from facts.primary_gaps()
     yield from _of_servers(facts, "settings-lower")
 
 
 @checking(Group.MACHINE, code="data-mode")
 def data_mode(facts: Facts) -> Results:
+    """Report data directories with the wrong owner or mode."""
     for name, disk in facts.disks.items():
         yield from [disk] if isinstance(disk, Gap) else hazards.of_data_directory(name, disk)
 

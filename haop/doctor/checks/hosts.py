@@ -133,7 +133,10 @@ def packages_differ(facts: Facts) -> Results:
 
 @_check("no-watchdog")
 def no_watchdog(facts: Facts) -> Results:
-    """Asynchronous replication: a watchdog limits the time in which writes are lost, and does not prevent it."""
+    """Report that with asynchronous replication an isolated primary acknowledges writes that are lost.
+
+    A watchdog limits the time in which writes are lost, and does not prevent the loss.
+    """
     if facts.spec.durability is not Durability.SYNC:
         which = "also with" if facts.spec.hosts.watchdog else "without"
         yield info(

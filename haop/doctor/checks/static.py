@@ -1,4 +1,4 @@
-"""Checks of the project's folder, which need no server."""
+"""Checks of the project folder, which need no server."""
 
 import re
 from functools import partial
@@ -225,7 +225,7 @@ def salvage_large(facts: Facts) -> Results:
 
 @_check("data-in-folder")
 def data_in_folder(facts: Facts) -> Results:
-    """What the applied copy cannot protect."""
+    """Report data and records inside the project folder, which the applied configuration cannot protect."""
     for what in facts.project.inside:
         yield info(f"inside the project's folder: {what}", hint="keep that folder out of deploys and of git clean")
 

@@ -1,4 +1,4 @@
-"""Checks of excessive rights, on the project's folder and in the database; and of certificates."""
+"""Checks of excessive rights, on the project folder and in the database; and of certificates."""
 
 import re
 import shlex
@@ -143,7 +143,10 @@ def _database_gaps(facts: Facts) -> Iterator[Gap]:
 
 @checking(Group.SERVERS, code="certificate-ends")
 def certificate_expiry(facts: Facts) -> Results:
-    """The rule of `haop status`. Here a warning changes no exit code, so its information is one."""
+    """Report certificates that expire, by the rule of `haop status`.
+
+    What is information there is a warning here, where a warning changes no exit code.
+    """
     yield from (expiry for expiry in facts.certificates.values() if isinstance(expiry, Gap))
     for found in limits.certificates(facts.certificates, SYSTEM_CLOCK.now()):
         yield replace(found, severity=Severity.WARNING) if found.severity is Severity.INFO else found

@@ -131,5 +131,5 @@ def _decode(lines: Iterator[Any]) -> Ledger:
 
 
 def _lists(document: dict[str, list[int]]) -> Lists:
-    """JSON object keys are strings; convert them back to integers."""
+    """Convert the keys of the stored lists back to integers: JSON's keys are strings."""
     return {int(number): tuple(items) for number, items in document.items()}

@@ -16,7 +16,10 @@ TRANSACTION_PACE_SECONDS = 0.02
 
 
 class Outcome(StrEnum):
-    """Acknowledged: committed. Refused: certainly not committed. Indeterminate: the response was lost."""
+    """The outcome of a client's operation.
+
+    Acknowledged: committed. Refused: certainly not committed. Indeterminate: the response was lost.
+    """
 
     ACKNOWLEDGED = "acknowledged"
     REFUSED = "refused"

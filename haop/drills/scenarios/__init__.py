@@ -1,4 +1,4 @@
-"""The catalogue of drills, grouped by what they break. Begin with `Drill` in `base.py`."""
+"""The scenarios of the drills, grouped by what they break. Begin with `Drill` in `base.py`."""
 
 from haop.drills.scenarios import hosts, network, planned, processes, restore
 from haop.drills.scenarios.base import Drill

@@ -10,7 +10,7 @@ from haop.model.service import Problem, State
 
 
 class Drill(ABC):
-    """One drill of the catalogue. An instance of each subclass is listed in `DRILLS` of its file."""
+    """One drill scenario. An instance of each subclass is listed in `DRILLS` of its file."""
 
     name: ClassVar[str]
     does: ClassVar[str]  # the effect on the cluster

@@ -10,7 +10,10 @@ _OUTAGE_SECONDS = 10.0
 
 
 class HostDown(Drill):
-    """Cuts the network before the kill, so that peers receive no FIN or RST, as in a power failure."""
+    """Takes a host down as a power failure does.
+
+    The network is cut before the kill, so that peers receive no FIN or RST.
+    """
 
     name = "host-down"
     does = "kills everything on the primary's host, its member of etcd too, and cuts its network, at most for 60 s"
@@ -34,7 +37,7 @@ class HostDown(Drill):
 
 
 class EtcdMember(Drill):
-    """The remaining etcd members keep the quorum."""
+    """Kills one etcd member; the remaining members keep the quorum."""
 
     name = "etcd-member"
     does = "kills one member of etcd, and starts it after 10 s"
@@ -70,7 +73,10 @@ class EtcdMember(Drill):
 
 
 class EtcdMajority(EtcdMember):
-    """Without a quorum Patroni cannot hold an election; failsafe mode keeps the primary while it reaches all nodes."""
+    """Kills a majority of etcd's members.
+
+    Without a quorum Patroni cannot hold an election; failsafe mode keeps the primary while it reaches all nodes.
+    """
 
     name = "etcd-majority"
     does = "kills most members of etcd, and starts them after 10 s"

@@ -23,7 +23,7 @@ _OTHER_FILES = 100
 
 
 class Partition(Drill):
-    """The primary keeps running while unreachable, and is reconnected later."""
+    """Cuts the running primary off from the network, and reconnects it later."""
 
     name = "partition"
     loses_host = True
@@ -35,7 +35,10 @@ class Partition(Drill):
     clients: ClassVar[bool] = True  # whether clients are cut off too
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        """Processes of one machine have no network between them."""
+        """Return why a node's network cannot be cut, or None.
+
+        Processes of one machine have no network between them.
+        """
         if machines := cluster.runtime.machines:
             return machines.obstacle
         if cluster.deployment.in_containers:
@@ -68,7 +71,10 @@ class PartitionStandby(Partition):
 
 
 class PartitionPeers(Partition):
-    """The most dangerous partition: the old primary could keep acknowledging writes that no standby has."""
+    """Cuts the primary off from the other hosts, but not from its clients.
+
+    The most dangerous partition: the old primary could keep acknowledging writes that no standby has.
+    """
 
     name = "partition-peers"
     does = "disconnects the primary's host from the other hosts, at most for 60 s; clients still reach it"
@@ -78,7 +84,10 @@ class PartitionPeers(Partition):
     clients = False
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        """On one machine the guard reaches the primary as the clients do, so no failover would happen."""
+        """Return why the primary cannot be cut off from the other hosts, or None.
+
+        On one machine the guard reaches the primary as the clients do, so no failover would happen.
+        """
         if machines := cluster.runtime.machines:
             return machines.obstacle
         return "all nodes are on one machine"
@@ -180,7 +189,7 @@ class ConnectionStorm(Drill):
     witnesses = (Source.SERVER,)
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        """Each connection is an open file of this process."""
+        """Return a reason if the limit of open files is too low: each connection is an open file of this process."""
         needed = int(cluster.project.spec.parameters.get("max_connections", 100)) + _OTHER_FILES
         hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         enough = hard_limit >= needed or hard_limit == resource.RLIM_INFINITY

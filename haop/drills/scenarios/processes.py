@@ -52,7 +52,10 @@ class Stop(Drill):
 
 
 class Crash(Drill):
-    """Docker restarts a container whose main process exits, unless the guard fences it first."""
+    """Crashes the primary, so that its container exits.
+
+    Docker restarts a container whose main process exits, unless the guard fences it first.
+    """
 
     name = "crash"
     does = "ends the primary's server from within its container; Docker's restart policy restarts it"
@@ -61,7 +64,7 @@ class Crash(Drill):
     crashes_primary = True
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        """Processes have no restart policy."""
+        """Return a reason unless the nodes are containers: processes have no restart policy."""
         if cluster.deployment.in_containers:
             return None
         return f"the {cluster.project.spec.runtime} runtime has no restart policy"
@@ -213,7 +216,7 @@ class GuardKilled(Drill):
 
 
 class EndpointKilled(Drill):
-    """All nodes stay healthy, but clients that connect through the endpoint cannot write."""
+    """Kills the endpoint: all nodes stay healthy, but clients that connect through the endpoint cannot write."""
 
     name = "endpoint-killed"
     does = "kills the endpoint, through which the clients write"

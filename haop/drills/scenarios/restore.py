@@ -1,4 +1,4 @@
-"""The restore drill: a point-in-time restore into a temporary copy, while clients use the cluster."""
+"""The restore drill: a point-in-time restore into a staging cluster, while clients use the real cluster."""
 
 import time
 from itertools import chain
@@ -35,7 +35,7 @@ class Restore(Drill):
     witnesses = ()
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        """Without a backup there is nothing to restore."""
+        """Return why no backup can be restored, or None."""
         try:
             choice.find_route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now())
         except Refused as error:
@@ -50,7 +50,7 @@ class Restore(Drill):
 
 
 def _restore_and_verify(stage: Stage) -> Restoration:
-    """Create a restore point, let the clients write for another second, then restore a copy up to that point."""
+    """Create a restore point, let the clients write for another second, then restore a staging cluster to the point."""
     primary, slot = stage.ledger.old_primary, BackupService.of(stage.cluster).archive.slots[0]
     with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as connection:
         before = time.monotonic()
@@ -65,8 +65,8 @@ def _restore_and_verify(stage: Stage) -> Restoration:
         )
         lag = time.monotonic() - before
     stage.note("the target of the restore", primary, at=before)
-    stage.hold(1)  # the clients write rows that the copy must not contain
-    backup, damage, rows = _restore_copy(stage, Target(lsn=target, is_test=True))
+    stage.hold(1)  # the clients write rows that the staging cluster must not contain
+    backup, damage, rows = _restore_staging_cluster(stage, Target(lsn=target, is_test=True))
     needed, forbidden = _expected_rows(stage.ledger, before, after)
     return Restoration(
         backup=backup,
@@ -78,8 +78,8 @@ def _restore_and_verify(stage: Stage) -> Restoration:
     )
 
 
-def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
-    """Restore a copy; returns the id of the newest backup, a description of any damage, and the clients' rows."""
+def _restore_staging_cluster(stage: Stage, target: Target) -> tuple[str, str, frozenset[int]]:
+    """Restore a staging cluster; return the newest backup's id, a description of any damage, and the clients' rows."""
     service = BackupService.of(stage.cluster)
     newest = choice.find_route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
     try:
@@ -101,7 +101,7 @@ def _restore_copy(stage: Stage, target: Target) -> tuple[str, str, frozenset[int
 
 
 def _expected_rows(ledger: Ledger, before: float, after: float) -> tuple[frozenset[int], frozenset[int]]:
-    """The rows that a copy must have, and those that it must not have.
+    """Return the rows that the staging cluster must have, and the rows that it must not have.
 
     Args:
         ledger: the drill's operations.
