@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class Obstacle(StrEnum):
-    """Why the last round was not complete."""
+    """Why the last file sync was not complete."""
 
     SOURCE = "source"  # it does not answer, or refuses
     DISK = "disk"  # the rest would leave the follower too little room
@@ -18,21 +18,24 @@ class Obstacle(StrEnum):
 class HeldDeletion:
     """The source has deleted most files of a mount, and the follower keeps them until that is acknowledged."""
 
-    place: str
-    path: str  # in the copy's container
+    place: str  # the mount's name
+    path: str  # in the file sync's container
     files: int
     at: float  # it identifies the deletion: an acknowledgement covers no later one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileSyncStatus:
-    """Times are seconds since 1970, by the follower's clock. Paths begin with the name of their place."""
+    """The progress and the problems of the file sync on a follower.
 
-    term: int  # of the relation; the state of an earlier term says nothing of today's files
-    since: float  # when the copy began in this term
-    copied_at: float | None = None  # the follower has all that the source had then; None: no round was complete
+    Times are seconds since 1970, by the follower's clock. Paths begin with the name of their mount.
+    """
+
+    term: int  # of the pairing; the state of an earlier term says nothing of today's files
+    since: float  # when the file sync began in this term
+    copied_at: float | None = None  # the follower has all that the source had then; None: no sync was complete
     source_time: float = 0  # that moment by the source's clock
-    # The places of that round, each with the patterns that it left out.
+    # The mounts of that sync, each with the patterns that it left out.
     hidden: Mapping[str, tuple[str, ...]] = field(default_factory=dict, hash=False)
     files: int = 0
     bytes: int = 0
@@ -40,24 +43,24 @@ class FileSyncStatus:
     problem: str | None = None  # the obstacle, in words
     edited: tuple[str, ...] = ()  # the first of the files that were changed or added on the follower, and stay
     edited_count: int = 0
-    emptied: tuple[str, ...] = ()  # places that are empty or missing on the source; their files stay on the follower
+    emptied: tuple[str, ...] = ()  # mounts that are empty or missing on the source; their files stay on the follower
     held: tuple[HeldDeletion, ...] = ()
-    cleared: tuple[str, ...] = ()  # places of which the follower has lately deleted most files
+    cleared: tuple[str, ...] = ()  # mounts of which the follower has lately deleted most files
     # SQLite files that were written to during each attempt to copy them, with the time of the first attempt.
     busy: Mapping[str, float] = field(default_factory=dict, hash=False)
-    set_aside: tuple[str, ...] = ()  # folders of the copy's container with versions that only the follower had
-    work: str = ""  # what the present round is doing
-    answered: str = ""  # the last request for a round that has ended
-    advanced_at: float = 0  # when a round has last listed or received something
+    set_aside: tuple[str, ...] = ()  # folders of the file sync's container with versions that only the follower had
+    work: str = ""  # what the present sync is doing
+    answered: str = ""  # the last request for a sync that has ended
+    advanced_at: float = 0  # when a sync has last listed or received something
 
     def age_seconds(self, now: float) -> float | None:
-        """None if no round was complete."""
+        """Return the age of the last complete sync; None if no sync was complete."""
         return None if self.copied_at is None else max(0.0, now - self.copied_at)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FilesReport:
-    """What the follower's link says of the copy."""
+    """The status of the file sync, as the follower's link reports it."""
 
     state: FileSyncStatus
     container: str
@@ -66,6 +69,8 @@ class FilesReport:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Image:
+    """The Docker image of one of the application's services."""
+
     name: str
     id: str
     fingerprint: str  # the same on each machine, whereas the ID depends on the engine's store
@@ -75,6 +80,8 @@ class Image:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningService:
+    """A service of the application on the source, with its image and the mounts that are not synced."""
+
     name: str
     image: Image  # its name may contain the variable for the Compose project
     has_run: bool = True  # False: the service was not seen to run, and would start with this image
@@ -84,11 +91,13 @@ class RunningService:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServicesReport:
-    term: int  # of the relation
+    """What a machine reports to its peer about the application's services and their images."""
+
+    term: int  # of the pairing
     at: float = 0  # the last change, by the reporting machine's clock
     services: tuple[RunningService, ...] | None = None  # of a source; the newest container comes last
     stale: tuple[str, ...] = ()  # of a follower: the services for which it lacks the source's image
 
     def uncopied(self) -> list[tuple[str, str, str]]:
-        """The service, target and source of each mount that is not copied."""
+        """Return the service, target and source of each mount that the file sync leaves out."""
         return [(each.name, *mount) for each in self.services or () for mount in each.uncopied.items()]

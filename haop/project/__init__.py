@@ -1,4 +1,4 @@
-"""A project: its folder with `haop.toml` and `.env`, the applied copy of these, and the cluster's records.
+"""A project: its folder with `haop.toml` and `.env`, the applied configuration, and the cluster's records.
 
 Begin with `load` in `loading.py`, and `Project` in `base.py`.
 """

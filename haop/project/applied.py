@@ -1,7 +1,7 @@
-"""The applied copy: the files that `haop up` has taken from the project's folder. Only this copy runs.
+"""The applied configuration: the files that `haop up` has taken from the project folder. Only these files run.
 
-Each part of it is a folder with a link `.current` to its present version, so that all its files change at once.
-`templates/compose/apply.sh.j2` writes the same layout into volumes, and into the cluster's home.
+Each set of files is a folder with a link `.current` to its present version, so that all its files change at once.
+`templates/compose/apply.sh.j2` writes the same layout into volumes, and into the cluster's state directory.
 """
 
 import hashlib
@@ -40,8 +40,8 @@ _KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", ADOPTION.in_project, ORIGINAL_
 
 
 def stage(project: Project, read_applied: Callable[[], Files]) -> None:
-    """Put the project's configuration where whatever creates the services next takes it from."""
-    files = {str(path.relative_to(project.root)): path.read_bytes() for path in _kept_for_join(project)}
+    """Store the project's configuration and certificates, to be applied when the services are next created."""
+    files = {str(path.relative_to(project.root)): path.read_bytes() for path in _paths_for_join(project)}
     if project.is_applied and not _has_authority(project):  # its key must not be lost with the folder's
         previous = read_applied()
         files |= {name: previous[name] for name in previous.keys() - for_guard(previous).keys()}
@@ -61,24 +61,27 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
 
 
 def as_applied(project: Project) -> Project:
-    """The project once its configuration is applied."""
+    """Return the project marked as applied, with the text of its `.env` fixed and no pending edits."""
     return replace(project, is_applied=True, env=project.text(ENV), edits=())
 
 
 def env_path(project: Project) -> Path:
-    """A file with the project's `.env`, for Compose. With edits, it exists once the project is staged."""
+    """Return the path of a file with the project's `.env`, for Compose.
+
+    With edits, it exists once the project is staged.
+    """
     for folder in (project.root, project.applied):
         if project.env is None or _has_content(folder / ENV, project.env.encode()):
             return folder / ENV
     return STAGED_ENV.path(project)
 
 
-def _kept_for_join(project: Project) -> list[Path]:
+def _paths_for_join(project: Project) -> list[Path]:
     return [path for pattern in _KEPT_FOR_JOIN for path in project.root.glob(pattern)]
 
 
 def _has_authority(project: Project) -> bool:
-    """Whether the folder has the certificate authority of the applied copy, with its key."""
+    """Return whether the project folder has the applied certificate authority, with its private key."""
     certificate = project.tls / "ca.crt"
     if not (certificate.exists() and (project.authority / "ca.key").exists()):
         return False
@@ -93,17 +96,20 @@ def _has_content(path: Path, content: bytes) -> bool:
 
 
 def staged(project: Project) -> Files:
-    """The files that `stage` has taken; none before its first call."""
+    """Return the configuration files that are staged to be applied; none before the first call of `stage`."""
     return _as_files(STAGED_CONFIGURATION.read(project) or {})
 
 
 def for_guard(files: Files) -> Files:
-    """Without those that only `haop join` needs. The guard signs no certificate."""
+    """Return the files that the guard gets: all but the ones that only `haop join` needs.
+
+    The guard signs no certificate.
+    """
     return {name: content for name, content in files.items() if not any(map(Path(name).match, _KEPT_FOR_JOIN))}
 
 
 def restore(root: Path, files: Files, *, only: str = "") -> list[str]:
-    """Write the applied files that a folder lacks, or those below `only`; returns their names.
+    """Write the applied files that `root` lacks, and return their names. `only` limits the names to a prefix.
 
     `haop.toml` and `ca.crt` come last, so that an interrupted call can be repeated.
     """
@@ -134,25 +140,25 @@ def _as_files(texts: Mapping[str, str]) -> Files:
 
 
 def of_folder(folder: Path) -> Files:
-    """The files below a folder."""
+    """Read all files below a folder, and return their contents by relative path."""
     return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
 
 
 def digest(files: Files) -> str:
-    """Identifies names and contents."""
+    """Return a hash of the files' names and contents."""
     hashes = sorted((name, hashlib.sha256(content).digest()) for name, content in files.items())
     return hashlib.sha256(repr(hashes).encode()).hexdigest()[:32]
 
 
 def version(project: Project) -> str | None:
-    """Changes whenever another configuration is applied; None if there is none."""
+    """Return an identifier that changes whenever another configuration is applied; None if none is applied."""
     with suppress(OSError):
         return project.applied.readlink().name
     return CURRENT if os.path.lexists(project.applied) else None
 
 
 def publish_configuration(project: Project) -> None:
-    """Apply the staged configuration of a cluster that has no home."""
+    """Apply the staged configuration of a cluster that has no state directory."""
     if project.records == project.dot_haop and (files := staged(project)):
         publish(project.applied.parent, for_guard(files), private=True)
         if project.spec.hosts:
@@ -160,7 +166,10 @@ def publish_configuration(project: Project) -> None:
 
 
 def publish(folder: Path, files: Files, *, private: bool = False) -> None:
-    """Make these the current files of a part. Unless `private`, the servers' user can read them."""
+    """Write the files as a new version in `folder`, switch its link `.current`, and delete the older versions.
+
+    Unless `private`, the servers' user can read the files.
+    """
     current, name = folder / CURRENT, f".{digest(files)}"
     if current.is_symlink() and current.readlink().name == name and current.is_dir():
         return
@@ -184,7 +193,7 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
 
 
 def delete(project: Project) -> None:
-    """Delete the applied copy of a cluster whose data are deleted. Its records go back into `.haop`."""
+    """Delete the applied configuration of a cluster whose data are deleted, and move its records into `.haop`."""
     project_folder.remember(project, None)
     if project.records != project.dot_haop:
         directory.delete(project.records, project.dot_haop)

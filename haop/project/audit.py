@@ -91,21 +91,21 @@ def share(project: Project) -> None:
     from haop.etcd import client  # noqa: PLC0415 - loads TLS, only for clusters over hosts
 
     documents = {
-        f"{_stamp(event.at)} {event.action} {event.outcome}": {
-            "at": _stamp(event.at),
+        f"{_timestamp(event.at)} {event.action} {event.outcome}": {
+            "at": _timestamp(event.at),
             "actor": f"{event.actor}@{platform.node()}",
             **{name: getattr(event, name) for name in _SHARED_FIELDS},
             **({"loss": event.loss} if event.loss else {}),
         }
         for event in islice(project.newest_events(), _SHARED_EVENTS)
     }
-    oldest = _stamp(SYSTEM_CLOCK.now() - _RETENTION)
+    oldest = _timestamp(SYSTEM_CLOCK.now() - _RETENTION)
     with suppress(ConnectionFailed):
         client.append_journal(client.members(project.spec), project.tls, _etcd_prefix(project), documents, oldest)
 
 
 def remote_events(project: Project) -> list[Event]:
-    """The events in etcd that the project's audit trail does not have; none on one machine.
+    """Return the events in etcd that the project's audit trail lacks; none for a cluster on one machine.
 
     Raises:
         ConnectionFailed: no member of etcd answers.
@@ -116,15 +116,17 @@ def remote_events(project: Project) -> list[Event]:
 
     keys = _etcd_prefix(project), f"/haop/{project.spec.name}/history"
     documents, histories = client.read_journal(client.members(project.spec), project.tls, *keys)
-    own = [*project.events()]
-    known = {(event.at, event.action, event.outcome) for event in own}
-    others = [event for event in _parsed(documents) if (event.at, event.action, event.outcome) not in known]
+    local = [*project.events()]
+    known = {(event.at, event.action, event.outcome) for event in local}
+    remote = [event for event in _parse_events(documents) if (event.at, event.action, event.outcome) not in known]
     history, sync = json.loads(histories[0]) if histories else [], project.spec.durability is Durability.SYNC
-    return [*others, *promotions(history, [*own, *others], sync=sync)]
+    return [*remote, *promotions(history, [*local, *remote], sync=sync)]
 
 
 def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event], *, sync: bool = False) -> Iterator[Event]:
-    """Patroni's history as events: a failover, unless a command asked for it or the primary stayed the same.
+    """Yield an event for each promotion in Patroni's timeline history.
+
+    A promotion counts as a failover, unless a command asked for it or the primary stayed the same.
 
     Args:
         history: for each finished timeline its number, switchpoint and reason; if Patroni saw the switch, also the
@@ -132,17 +134,17 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event], *, s
         commands: the events of the operators' commands.
         sync: whether Patroni promotes only a standby that commits waited for.
     """
-    spans = [
+    command_periods = [
         (event.at - timedelta(seconds=event.duration_seconds or 0), event.at)
         for event in commands
         if event.action.partition(" ")[0] in PROMOTING_COMMANDS
     ]
-    former = None
+    previous_primary = None
     for timeline, position, _, *promotion in history:
         when, node = (*promotion, None, None)[:2]
         if when:
             at = datetime.fromisoformat(when).astimezone(UTC)
-            is_failover = node != former and not any(begin <= at <= end for begin, end in spans)
+            is_failover = node != previous_primary and not any(begin <= at <= end for begin, end in command_periods)
             loss = (
                 f"nothing; commits waited for {node}" if sync else f"possibly the last commits: none waited for {node}"
             )
@@ -155,10 +157,10 @@ def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event], *, s
                 detail=f"timeline {timeline} ended at {Lsn(position)}",
                 loss=loss if is_failover else None,
             )
-        former = node
+        previous_primary = node
 
 
-def _parsed(documents: Iterable[bytes]) -> Iterator[Event]:
+def _parse_events(documents: Iterable[bytes]) -> Iterator[Event]:
     for document in documents:
         with suppress(ValueError, TypeError, KeyError):  # not an event of haop
             values = json.loads(document)
@@ -168,9 +170,12 @@ def _parsed(documents: Iterable[bytes]) -> Iterator[Event]:
 
 
 def _etcd_prefix(project: Project) -> str:
-    """Not below Patroni's prefix: every Patroni holds those keys in memory."""
+    """Return the prefix of the audit events' keys in etcd.
+
+    It is not below Patroni's prefix, because every Patroni holds those keys in memory.
+    """
     return f"/haop-events/{project.spec.name}/"
 
 
-def _stamp(at: datetime) -> str:
+def _timestamp(at: datetime) -> str:
     return at.astimezone(UTC).isoformat(timespec="milliseconds")

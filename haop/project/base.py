@@ -1,4 +1,4 @@
-"""`Project`: one configuration of a cluster, the places of its files, and its audit trail."""
+"""`Project`: one configuration of a cluster, the paths of its files, and its audit trail."""
 
 import getpass
 import io
@@ -61,7 +61,7 @@ class Project:
     spec: ClusterSpec
     state_directory: Path | None = None  # of a Compose cluster; it exists once the stack has been started
     placement: Placement = _DEFAULT_PLACEMENT
-    is_applied: bool = False  # the configuration is that of the applied copy, not that of the folder
+    is_applied: bool = False  # the applied configuration, not the desired one of the project folder
     uses_folder: bool = True  # the guard does not
     config: str = field(default="", repr=False)  # the text of `haop.toml`
     env: str | None = field(default=None, repr=False)  # that of `.env`; None: the folder's, once it is needed
@@ -69,7 +69,7 @@ class Project:
     edits: tuple[Edit, ...] = ()  # they are in these texts, and not yet in the folder
 
     def text(self, name: str) -> str:
-        """The content of `haop.toml` or `.env`, with its own line ends. Raises `BadConfiguration`."""
+        """Return the content of `haop.toml` or `.env`, with its line ends unchanged. Raises `BadConfiguration`."""
         if name == CONFIG:
             return self.config
         if self.env is not None:
@@ -89,7 +89,7 @@ class Project:
 
     @property
     def whole(self) -> "Project":
-        """With all nodes and sidecars of `haop.toml`, also if the cluster is a follower."""
+        """The project with all nodes and sidecars of `haop.toml`, even if the cluster is a follower and runs fewer."""
         return replace(self, spec=self.spec.whole or self.spec)
 
     @property
@@ -99,12 +99,15 @@ class Project:
 
     @property
     def records(self) -> Path:
-        """The folder of what commands share with the guard: locks, the audit trail, drills, the applied copy."""
+        """The folder that commands share with the guard: locks, the audit trail, drills, the applied configuration."""
         return identity.records_in(self.root, self.state_directory)
 
     @property
     def is_state_directory_closed(self) -> bool:
-        """Whether this user may not look for the home, and so would neither see the guard's records nor change them."""
+        """Whether this user may not enter the parent of the state directories.
+
+        Such a user would neither see the guard's records nor change them.
+        """
         state_directories = directory.ROOT
         is_needed = self.state_directory is not None and not self.placement.no_home
         return (
@@ -113,7 +116,7 @@ class Project:
 
     @property
     def is_state_directory_foreign(self) -> bool:
-        """Whether the home belongs to another user, so that this one would not share the guard's locks."""
+        """Whether the state directory belongs to another user, so that this user would not share the guard's locks."""
         if not (self.state_directory and os.path.isdir(self.state_directory)):  # noqa: PTH112 - it never raises
             return False
         if self.records == self.dot_haop and os.access(self.state_directory, os.X_OK, effective_ids=True):
@@ -122,7 +125,7 @@ class Project:
 
     @property
     def is_state_directory_lost(self) -> bool:
-        """Whether the cluster had a home, and something other than haop has removed it."""
+        """Whether the cluster had a state directory, and something other than haop has removed it."""
         if not self.state_directory or os.path.isdir(APPLIED.path(self.state_directory)):  # noqa: PTH112 - it never raises
             return False
         if self.root == self.state_directory:
@@ -133,7 +136,7 @@ class Project:
 
     @property
     def applied(self) -> Path:
-        """The applied copy of `haop.toml`, `.env` and the certificates."""
+        """The folder of the applied `haop.toml`, `.env` and certificates."""
         return APPLIED_CONFIGURATION.path(self.records)
 
     @property
@@ -152,7 +155,7 @@ class Project:
         applied = self.applied / TLS_FOLDER.in_project
         if not self.is_applied:
             return self.authority
-        # Only the folder has the key, which a service may need that is new to this copy.
+        # Only the folder has the key, which a service may need that is new to the applied configuration.
         with suppress(OSError):
             if self.uses_folder and (self.edits or self.spec.hosts or self.spec.has_link):
                 certificate = (self.authority / "ca.crt").read_bytes()
@@ -162,7 +165,7 @@ class Project:
 
     @property
     def authority(self) -> Path:
-        """As `tls`, but always in the project's folder, where applications find `ca.crt`."""
+        """The certificate authority's folder within the project folder, where applications find `ca.crt`."""
         return TLS_FOLDER.path(self)
 
     @property
@@ -176,7 +179,7 @@ class Project:
         return next((folder for folder in (self.root, *self.root.parents) if (folder / ".git").exists()), None)
 
     def last_drill_report(self) -> Path | None:
-        """The report of the newest drill that injected a fault; None if there was none."""
+        """Return the path of the report of the newest drill that injected a fault; None if there was no such drill."""
         return max(filter(_drill_time, self.drills.glob("*.json")), default=None)
 
     def last_drill_at(self) -> datetime | None:
@@ -197,12 +200,12 @@ class Project:
             )
         values = dotenv.dotenv_values(stream=io.StringIO(text), interpolate=False)
         unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
-        more = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
+        sidecar_keys = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
         remedy = "; or move the file away, and get the applied one: haop join" if self.applied.is_dir() else ""
-        return Secrets.from_environment(values, path, unused, more, remedy)
+        return Secrets.from_environment(values, path, unused, sidecar_keys, remedy)
 
     def unexpanded_variables(self) -> tuple[Finding, ...]:
-        """A warning for each value of `.env` that looks like a variable; single quotes say that it is none.
+        """Return a warning for each value of `.env` that looks like a variable and is not in single quotes.
 
         It may be a password, so it is neither expanded nor refused nor printed.
         """
@@ -235,7 +238,7 @@ class Project:
         phases: Sequence[Mapping[str, Any]] | None = None,
         loss: str | None = None,
     ) -> Event:
-        """Append to the audit trail."""
+        """Append an event to the audit trail, and return the event."""
         event = Event(
             at=at,
             actor=actor(),
@@ -255,21 +258,21 @@ class Project:
         return event
 
     def events(self, since: datetime | None = None) -> Iterator[Event]:
-        """The events of the audit trail, or those since a time; the oldest first."""
-        return _events(event_log.oldest_first(self.records, since))
+        """Yield the events of the audit trail, the oldest first, optionally only from the time `since`."""
+        return _to_events(event_log.oldest_first(self.records, since))
 
     def newest_events(self) -> Iterator[Event]:
-        """The events of the audit trail, the newest first; read only as far as needed."""
-        return _events(event_log.newest_first(self.records))
+        """Yield the events of the audit trail, the newest first, reading only as far as needed."""
+        return _to_events(event_log.newest_first(self.records))
 
 
 def newest_events(root: Path) -> Iterator[Event]:
-    """As `Project.newest_events`, also in a folder whose `haop.toml` cannot be read."""
-    return _events(event_log.newest_first(identity.records_of(root)))
+    """Yield the audit events of a project folder, the newest first, even if its `haop.toml` cannot be read."""
+    return _to_events(event_log.newest_first(identity.records_of(root)))
 
 
 def _drill_time(report: Path) -> datetime | None:
-    """The time of a drill, from its id; None for the null drill, or if the file is not a report."""
+    """Return a drill's time from its report's file name; None for the null drill, or if the file is no report."""
     stamp, _, name = report.stem.partition("-")
     try:
         return datetime.strptime(stamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC) if name != "null" else None
@@ -277,14 +280,14 @@ def _drill_time(report: Path) -> datetime | None:
         return None
 
 
-def _events(lines: Iterable[Mapping[str, Any]]) -> Iterator[Event]:
+def _to_events(lines: Iterable[Mapping[str, Any]]) -> Iterator[Event]:
     for values in lines:
         with suppress(TypeError):  # not an event of haop
             yield Event(**values)
 
 
 def actor() -> str:
-    """The user who runs haop; with sudo, the user who called it."""
+    """Return the name of the user who runs haop, or who called sudo to run it."""
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()
     except (KeyError, OSError):

@@ -25,7 +25,7 @@ _RENEW_BEFORE = timedelta(days=365)  # before they expire
 
 
 def authority(folder: Path, cluster: str) -> Path:
-    """Create the authority in `folder` if it is missing; returns the path of its certificate.
+    """Create or renew the certificate authority in `folder` as needed, and return the path of its certificate.
 
     `ca.key` has mode 0600 and never leaves the folder. If it is missing, the certificate is not changed.
     """
@@ -33,16 +33,16 @@ def authority(folder: Path, cluster: str) -> Path:
     if path.exists():
         old = _read(path)
         if not _is_current(old) and key_path.exists():
-            _write(path, _signed_authority(old.subject, _read_key(key_path)))
+            _write(path, _sign_authority(old.subject, _read_key(key_path)))
         return path
     state_file.make_folder(folder)
-    key = _new_key(key_path)
-    _write(path, _signed_authority(_name(f"haop cluster {cluster}"), key))
+    key = _create_key(key_path)
+    _write(path, _sign_authority(_distinguished_name(f"haop cluster {cluster}"), key))
     return path
 
 
 def issue(folder: Path, node: str, address: str | None = None, names: Sequence[str] = ()) -> tuple[str, str]:
-    """The certificate and key of a node as PEM texts; created if they are missing.
+    """Return a node's certificate and private key as PEM, after creating or renewing them as needed.
 
     They are valid for the node's name, its name on the replication network of a Compose stack, localhost and 127.0.0.1.
     With an address, they are also valid for it, and for client authentication. `names` are the endpoint's host names.
@@ -52,10 +52,17 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
     """
     path, key_path = folder / f"{node}.crt", folder / f"{node}.key"
     issuer, exists = _read(folder / "ca.crt"), path.exists() and key_path.exists()
-    if not (exists and _is_current(_read(path), issuer) and _covers(_read(path), [*filter(None, [address]), *names])):
+    if not (
+        exists
+        and _is_current(_read(path), issuer)
+        and _covers_addresses(_read(path), [*filter(None, [address]), *names])
+    ):
         if (folder / "ca.key").exists():
-            key = _read_key(key_path) if exists else _new_key(key_path)
-            _write(path, _signed(node, key, issuer, _read_key(folder / "ca.key"), address=address, names=names))
+            key = _read_key(key_path) if exists else _create_key(key_path)
+            _write(
+                path,
+                _sign_node_certificate(node, key, issuer, _read_key(folder / "ca.key"), address=address, names=names),
+            )
         elif not exists:
             hint = "restore .haop/tls from your backup, or from the folder that this project was copied from"
             raise HaopError(f"no certificate for {node}: {folder / 'ca.key'} is missing", hint=hint)
@@ -68,18 +75,18 @@ def issue_client(folder: Path, client: str) -> None:
     if (folder / "ca.key").exists() and not (path.exists() and key_path.exists() and _is_current(_read(path), issuer)):
         issuer_key = _read_key(folder / "ca.key")
         builder = (
-            _builder(_name(client), issuer.subject, _new_key(key_path), issuer_key)
-            .add_extension(_usage(of_authority=False), critical=True)
+            _builder(_distinguished_name(client), issuer.subject, _create_key(key_path), issuer_key)
+            .add_extension(_key_usage(is_authority=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         )
         _write(path, builder.sign(issuer_key, hashes.SHA256()))
 
 
 def self_signed(folder: Path, name: str) -> str:
-    """A certificate that its peer pins, as PEM; it is created with its key if it is missing."""
+    """Return a self-signed certificate for a peer to pin, as PEM; create it and its key if it is missing."""
     path = folder / f"{name}.crt"
     if not path.exists():
-        key, subject = _new_key(folder / f"{name}.key"), _name(f"haop {secrets.token_hex(8)}")
+        key, subject = _create_key(folder / f"{name}.key"), _distinguished_name(f"haop {secrets.token_hex(8)}")
         usages = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
         _write(
             path, _builder(subject, subject, key, key).add_extension(usages, critical=False).sign(key, hashes.SHA256())
@@ -88,7 +95,7 @@ def self_signed(folder: Path, name: str) -> str:
 
 
 def last_year(authority_pem: str) -> str:
-    """The year in which the authority's certificate expires.
+    """Return the year in which the authority's certificate expires.
 
     In the environment of a service that reads it only at its start, a renewal makes that service outdated. Each
     operator renews a copy of their own, so the certificates themselves may differ.
@@ -97,7 +104,7 @@ def last_year(authority_pem: str) -> str:
 
 
 def _is_current(certificate: x509.Certificate, issuer: x509.Certificate | None = None) -> bool:
-    """Whether it has the extensions that this module writes, is signed by the issuer, and does not expire soon."""
+    """Return whether a certificate has this module's extensions, is signed by the issuer, and does not expire soon."""
     key_identifier = x509.AuthorityKeyIdentifier if issuer else x509.SubjectKeyIdentifier
     try:
         certificate.extensions.get_extension_for_class(x509.KeyUsage)
@@ -108,29 +115,29 @@ def _is_current(certificate: x509.Certificate, issuer: x509.Certificate | None =
     return certificate.not_valid_after_utc > datetime.now(UTC) + _RENEW_BEFORE
 
 
-def _covers(certificate: x509.Certificate, addresses: Sequence[str]) -> bool:
+def _covers_addresses(certificate: x509.Certificate, addresses: Sequence[str]) -> bool:
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return all(_alt_name(address) in names for address in addresses)
 
 
 def _alt_name(address: str) -> x509.GeneralName:
-    """An IP address or a host name, as a subject alternative name."""
+    """Convert an IP address or a host name to a subject alternative name."""
     try:
         return x509.IPAddress(ipaddress.ip_address(address))
     except ValueError:
         return x509.DNSName(address)
 
 
-def _signed_authority(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+def _sign_authority(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     builder = (
         _builder(name, name, key, key)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(of_authority=True), critical=True)
+        .add_extension(_key_usage(is_authority=True), critical=True)
     )
     return builder.sign(key, hashes.SHA256())
 
 
-def _signed(
+def _sign_node_certificate(
     node: str,
     key: ec.EllipticCurvePrivateKey,
     issuer: x509.Certificate,
@@ -142,9 +149,9 @@ def _signed(
     alt_names = dict.fromkeys([node, f"{node}.replication", "localhost", "127.0.0.1", *filter(None, [address]), *names])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if address else [])]
     builder = (
-        _builder(_name(node), issuer.subject, key, issuer_key)
+        _builder(_distinguished_name(node), issuer.subject, key, issuer_key)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(of_authority=False), critical=True)
+        .add_extension(_key_usage(is_authority=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(x509.SubjectAlternativeName(map(_alt_name, alt_names)), critical=False)
     )
@@ -155,7 +162,7 @@ def _builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, issuer_key: ec.EllipticCurvePrivateKey
 ) -> x509.CertificateBuilder:
     now = datetime.now(UTC)
-    of_issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key())
+    issuer_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key())
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -165,15 +172,15 @@ def _builder(
         .not_valid_before(now - timedelta(days=1))
         .not_valid_after(now + _VALID)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(of_issuer, critical=False)
+        .add_extension(issuer_key_id, critical=False)
     )
 
 
-def _usage(*, of_authority: bool) -> x509.KeyUsage:
+def _key_usage(*, is_authority: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not of_authority,
-        key_cert_sign=of_authority,
-        crl_sign=of_authority,
+        digital_signature=not is_authority,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
@@ -183,7 +190,7 @@ def _usage(*, of_authority: bool) -> x509.KeyUsage:
     )
 
 
-def _name(common_name: str) -> x509.Name:
+def _distinguished_name(common_name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
@@ -197,7 +204,7 @@ def _read_key(path: Path) -> ec.EllipticCurvePrivateKey:
     return key
 
 
-def _new_key(path: Path) -> ec.EllipticCurvePrivateKey:
+def _create_key(path: Path) -> ec.EllipticCurvePrivateKey:
     key = ec.generate_private_key(ec.SECP256R1())
     state_file.replace(
         path,
@@ -208,5 +215,5 @@ def _new_key(path: Path) -> ec.EllipticCurvePrivateKey:
 
 
 def _write(path: Path, certificate: x509.Certificate) -> None:
-    """Replace the file in one step: a certificate that exists is used without further checks."""
+    """Write a certificate atomically, because a certificate that exists is used without further checks."""
     state_file.replace(path, certificate.public_bytes(serialization.Encoding.PEM).decode())

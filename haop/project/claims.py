@@ -14,7 +14,9 @@ HONOURED = "claims"  # in the record of a guard's lock; guards of earlier releas
 
 @contextmanager
 def claim(project: Project, names: Collection[str], *, cloning: bool = False) -> Iterator[None]:
-    """Claim these services, once the guard's current action has ended; so look at them only inside the context.
+    """Keep the guard from starting or promoting these services while the context is open.
+
+    The guard's current action ends first, so observe the services only inside the context.
 
     If the guard cannot learn of the claim, it is held instead; but not while `cloning`, which may take hours.
 
@@ -26,7 +28,7 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
             for name in names:
                 with suppress(OSError):  # a full disk
                     held.enter_context(locks.locked(project.records.parent, CLAIM.named(name).path(project), {}))
-            if cloning or _are_honoured(project, names):
+            if cloning or _guard_honours_claims(project, names):
                 guard_hold.await_action(project)
             else:
                 held.enter_context(guard_hold.hold(project))
@@ -34,18 +36,22 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
 
 
 def claimed(project: Project) -> frozenset[str]:
+    """Return the names of the services that a running command has claimed."""
     with suppress(FileNotFoundError):
         return frozenset(path.name for path in CLAIM.path(project).parent.iterdir() if locks.holder(path))
     return frozenset()
 
 
 def may_stop(project: Project, name: str) -> bool:
-    """False if this process is a command, and the guard would take its stop of that node for a failure."""
+    """Return whether this process can stop a node without the guard taking the stop for a failure.
+
+    Always true if this process is not a command.
+    """
     if not (locks.COMMAND.command(project) and guard_hold.will_act(project)):
         return True
     return bool(guard_hold.ACTING.command(project)) or name in claimed(project)
 
 
-def _are_honoured(project: Project, names: Collection[str]) -> bool:
+def _guard_honours_claims(project: Project, names: Collection[str]) -> bool:
     guard = locks.holder(guard_hold.lock_file(project))
     return (guard is None or HONOURED in guard) and claimed(project).issuperset(names)

@@ -1,40 +1,54 @@
-"""The keys of `haop.toml` that only commands use. Nothing has to apply them, so they always come from the folder."""
+"""The keys of `haop.toml` that only commands read, and that therefore take effect without `haop up`.
+
+No running service depends on these keys, so their values always come from the desired configuration in the project
+folder. All other keys come from the applied configuration.
+"""
 
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any
 
-_TABLES = ("compatibility", "drills", "objectives")
-_PAGES = ("url", "read_page", "write_page", "health_page")  # of [web]
+_COMMAND_ONLY_TABLES = ("compatibility", "drills", "objectives")
+_COMMAND_ONLY_WEB_KEYS = ("url", "read_page", "write_page", "health_page")
 
 
-def taken(applied: Mapping[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
-    """The applied document, with these keys as they are written in the folder. That document may be invalid."""
-    result = deepcopy(dict(applied))
-    if not isinstance(written.get("cluster"), dict):  # an emptied file must not allow drills in production
-        return result
-    for table in _TABLES:
-        _copy(written, result, table)
-    _copy(written["cluster"], result["cluster"], "environment")
-    if str(result["cluster"].get("runtime")).lower() != "compose":  # haop does not run the application
-        _copy(written, result, "web")
-    elif "web" in result and isinstance(written.get("web"), dict):
-        for key in _PAGES:
-            _copy(written["web"], result["web"], key)
-    if isinstance(hosts := written.get("hosts"), list):
-        for host in result.get("hosts", ()):
-            _copy_login(hosts, host)
-    return result
+def taken(applied: Mapping[str, Any], desired: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of the applied `haop.toml` in which the command-only keys have their desired values.
+
+    Both arguments are parsed TOML. `desired` is not validated, so the result may be invalid. A command-only key that
+    `desired` lacks is removed.
+    """
+    merged = deepcopy(dict(applied))
+    if not isinstance(desired.get("cluster"), dict):  # an emptied file must not allow drills in production
+        return merged
+    for table in _COMMAND_ONLY_TABLES:
+        _copy_or_remove_key(desired, merged, table)
+    _copy_or_remove_key(desired["cluster"], merged["cluster"], "environment")
+    if str(merged["cluster"].get("runtime")).lower() != "compose":  # haop does not run the application
+        _copy_or_remove_key(desired, merged, "web")
+    elif "web" in merged and isinstance(desired.get("web"), dict):
+        for key in _COMMAND_ONLY_WEB_KEYS:
+            _copy_or_remove_key(desired["web"], merged["web"], key)
+    if isinstance(desired_hosts := desired.get("hosts"), list):
+        for applied_host in merged.get("hosts", ()):
+            _copy_docker_url(desired_hosts, applied_host)
+    return merged
 
 
-def _copy_login(written: list[Any], host: dict[str, Any]) -> None:
-    """Each operator may have another way to a host's Docker. With another address, it is another machine."""
-    for each in written:
-        if isinstance(each, dict) and all(each.get(key) == host.get(key) for key in ("name", "address")):
-            _copy(each, host, "docker")
+def _copy_docker_url(desired_hosts: list[Any], applied_host: dict[str, Any]) -> None:
+    """Set the `docker` key of an applied host from the desired host with the same name and address.
+
+    Each operator may reach a host's Docker in another way. A host with another address is another machine.
+    """
+    for desired_host in desired_hosts:
+        if isinstance(desired_host, dict) and all(
+            desired_host.get(key) == applied_host.get(key) for key in ("name", "address")
+        ):
+            _copy_or_remove_key(desired_host, applied_host, "docker")
 
 
-def _copy(source: Mapping[str, Any], target: dict[str, Any], key: str) -> None:
+def _copy_or_remove_key(source: Mapping[str, Any], target: dict[str, Any], key: str) -> None:
+    """Set `key` in `target` to its value in `source`, or remove it from `target` if `source` lacks it."""
     if key in source:
         target[key] = source[key]
     else:

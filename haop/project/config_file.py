@@ -1,4 +1,4 @@
-"""Brings haop's own edits into the folder's `haop.toml` and `.env`; lists the tables of a project."""
+"""Saves haop's own edits in the project folder's `haop.toml` and `.env`, and lists the tables of `haop.toml`."""
 
 import logging
 import stat
@@ -15,18 +15,21 @@ _LOG = logging.getLogger(__name__)
 
 
 def save_edits(project: Project) -> None:
-    """Make the project's edits in the folder's files, too. Their other lines stay, whether or not they are applied."""
+    """Write the project's pending edits to the files in the project folder.
+
+    Their other lines stay, whether or not they are applied.
+    """
     for name in dict.fromkeys(edit.file for edit in project.edits):
         edits = [edit for edit in project.edits if edit.file == name]
         try:
-            _edit((project.root / name).resolve(), edits)
+            _edit_file((project.root / name).resolve(), edits)
         except (OSError, ValueError, Refused):
             if not project.is_applied:
                 raise
             _LOG.warning("%s cannot be edited; to get the cluster's own, move it away, then: haop join", name)
 
 
-def _edit(path: Path, edits: list[Edit]) -> None:
+def _edit_file(path: Path, edits: list[Edit]) -> None:
     text = before = reading.read_bytes(path).decode()
     for edit in edits:
         text = edit.change(text)
@@ -35,12 +38,12 @@ def _edit(path: Path, edits: list[Edit]) -> None:
 
 
 def tables(project: Project) -> dict[str, dict[str, Any]]:
-    """The keys of each table, by its header, such as `postgres.sizing`. Without arrays of tables."""
-    return dict(_tables(reading.parse(reading.plain(project.config)), ""))
+    """Return the keys of each table of `haop.toml` by its header, such as `postgres.sizing`; no arrays of tables."""
+    return dict(_flatten_tables(reading.parse(reading.plain(project.config)), ""))
 
 
-def _tables(parent: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
+def _flatten_tables(parent: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
     for name, table in parent.items():
         if isinstance(table, dict):
             yield prefix + name, {key: value for key, value in table.items() if not isinstance(value, dict)}
-            yield from _tables(table, f"{prefix}{name}.")
+            yield from _flatten_tables(table, f"{prefix}{name}.")

@@ -47,24 +47,24 @@ class Secrets:
         cls,
         values: Mapping[str, str | None],
         source: Path,
-        unused: Collection[str] = (),
-        more: Iterable[str] = (),
+        unused_fields: Collection[str] = (),
+        extra_keys: Iterable[str] = (),
         remedy: str = "",
     ) -> Self:
-        """Read each field from the key with its name in capitals; skip unused fields.
+        """Build the secrets from the values of `.env`, where each field's key is its name in capitals.
 
         Args:
             values: the contents of the file.
             source: the file.
-            unused: fields to skip.
-            more: other required keys.
+            unused_fields: fields to skip.
+            extra_keys: other required keys.
             remedy: ends the hint for a missing field.
 
         Raises:
             BadConfiguration: a key is missing or empty.
         """
-        keys = [f.name.upper() for f in fields(cls) if f.name not in {"values", *unused}]
-        for key in (*keys, *more):
+        keys = [f.name.upper() for f in fields(cls) if f.name not in {"values", *unused_fields}]
+        for key in (*keys, *extra_keys):
             if not values.get(key):
                 hint = f"add {key}=... to {source}{nearest(key, [k for k in values if k not in keys])}"
                 hint += remedy if key in keys else ""

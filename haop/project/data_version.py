@@ -10,7 +10,7 @@ def read(project: Project) -> int | None:
 
 
 def remember(project: Project) -> None:
-    """Record that the data have the version of this project."""
+    """Record the project's PostgreSQL major version as the version of the data, except over several hosts."""
     if project.spec.hosts:  # another operator may change it
         return
     if read(project) != project.spec.postgres:

@@ -15,30 +15,30 @@ _ROUNDING_SECONDS = 0.001  # of Docker's times
 
 
 def announce(project: Project) -> None:
-    """The guard is about to exit on purpose."""
+    """Record that the guard is about to exit on purpose."""
     now = time.time()
-    _write(project, now - _ROUNDING_SECONDS, now + _EXIT_SECONDS)
+    _write_exit_period(project, now - _ROUNDING_SECONDS, now + _EXIT_SECONDS)
 
 
 def note_start(project: Project) -> None:
-    """The next guard has started: no later exit is the announced one."""
-    if (period := _read(project)) and (now := time.time()) < period[1]:
-        _write(project, period[0], now)
+    """Record that the next guard has started, so that no later exit counts as the announced exit."""
+    if (period := _read_exit_period(project)) and (now := time.time()) < period[1]:
+        _write_exit_period(project, period[0], now)
 
 
 def was_planned(project: Project, at: datetime) -> bool:
-    """Whether the container's exit at that time is the announced one."""
-    period = _read(project)
+    """Return whether the guard had announced its container's exit at the time `at`."""
+    period = _read_exit_period(project)
     return period is not None and period[0] <= at.timestamp() <= period[1]
 
 
-def _read(project: Project) -> tuple[float, float] | None:
+def _read_exit_period(project: Project) -> tuple[float, float] | None:
     with suppress(ValueError):
         begin, end = map(float, (PLANNED_GUARD_EXIT.read_if_intact(project) or "").split())
         return begin, end
     return None
 
 
-def _write(project: Project, begin: float, end: float) -> None:
+def _write_exit_period(project: Project, begin: float, end: float) -> None:
     with suppress(OSError):  # a full disk must not stop the guard
         PLANNED_GUARD_EXIT.write(project, f"{begin} {end}\n")

@@ -25,7 +25,7 @@ from haop.system.waiting import wait_until
 _WAIT_SECONDS = 120.0
 _PROMOTION_SECONDS = 10.0  # a drill that is itself stopped must not prevent a failover
 _GUARD = "guard"
-_until_primary: dict[Path, ExitStack] = {}  # by project
+_holds_until_primary: dict[Path, ExitStack] = {}  # by project
 
 
 def prepare(project: Project) -> None:
@@ -42,7 +42,10 @@ def prepare(project: Project) -> None:
 
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
-    """For the guard: whether it may act now. While the context is open no command moves the primary."""
+    """Try to take the right to move the primary for the guard, and yield whether the guard may act now.
+
+    While the guard has that right, no command moves the primary.
+    """
     if locks.holder(QUEUE_LOCK.path(project)) or project.is_state_directory_lost:
         yield False
         return
@@ -52,18 +55,18 @@ def guard_may_act(project: Project) -> Iterator[bool]:
 
 @contextmanager
 def acting(project: Project, seconds: float) -> Iterator[None]:
-    """For another thread of the guard: take the right to move the primary, after the present action or a command.
+    """Take the right to move the primary for another thread of the guard, after the current action or command.
 
     Raises:
         DeadlineExceeded: that did not end within so many seconds.
     """
     waiting_for = "a command of haop, or the guard's present action, to end"
-    with _in_turn(project, ACTING.path(project), {"command": _GUARD}, seconds, waiting_for):
+    with _acquire_queued(project, ACTING.path(project), {"command": _GUARD}, seconds, waiting_for):
         yield
 
 
 def hold(project: Project, command: str | None = None) -> AbstractContextManager[None]:
-    """For a command: the guard does not act while the context is open. Waits until its current action has ended.
+    """Return a context in which the guard does not act; entering it waits for the guard's current action to end.
 
     The same process may open it again. The default name is that of the command which holds the project's lock.
 
@@ -75,11 +78,14 @@ def hold(project: Project, command: str | None = None) -> AbstractContextManager
 
 @contextmanager
 def hold_until_primary(project: Project) -> Iterator[None]:
-    """Like `hold`, for a command that leaves the start of the primary to `haop up`: `note_primary` ends it early."""
-    is_outermost = project.root not in _until_primary
+    """Keep the guard from acting until the context ends or `note_primary` reports a writable primary.
+
+    This is for a command that leaves the start of the primary to `haop up`.
+    """
+    is_outermost = project.root not in _holds_until_primary
     try:
         if project.spec.deployment.has_guard:
-            _until_primary.setdefault(project.root, ExitStack()).enter_context(hold(project))
+            _holds_until_primary.setdefault(project.root, ExitStack()).enter_context(hold(project))
         yield
     finally:
         if is_outermost:
@@ -87,8 +93,8 @@ def hold_until_primary(project: Project) -> Iterator[None]:
 
 
 def note_primary(project: Project) -> None:
-    """The primary accepts writes, so the guard must protect it again."""
-    if held := _until_primary.pop(project.root, None):
+    """Let the guard act again after `hold_until_primary`, because the primary accepts writes."""
+    if held := _holds_until_primary.pop(project.root, None):
         held.close()
 
 
@@ -102,13 +108,18 @@ def await_action(project: Project) -> None:
         pass
 
 
-def _acquire(project: Project, path: Path, command: str) -> ExitStack:
+def _acquire_for_command(project: Project, path: Path, command: str) -> ExitStack:
     record = {"command": command, "actor": actor(), "since": SYSTEM_CLOCK.now().isoformat()}
-    return _in_turn(project, path, record, _WAIT_SECONDS, "the guard to finish its current act")
+    return _acquire_queued(project, path, record, _WAIT_SECONDS, "the guard to finish its current act")
 
 
-def _in_turn(project: Project, path: Path, record: Mapping[str, str], seconds: float, waiting_for: str) -> ExitStack:
-    """Take the lock. `flock` has no order of its own: the guard would take it again before a waiter has woken."""
+def _acquire_queued(
+    project: Project, path: Path, record: Mapping[str, str], seconds: float, waiting_for: str
+) -> ExitStack:
+    """Wait for the lock at `path` and take it, holding the queue lock while waiting.
+
+    `flock` has no order of its own: the guard would take it again before a waiter has woken.
+    """
 
     def take(file: Path) -> ExitStack | None:
         with ExitStack() as opened:
@@ -125,18 +136,18 @@ def _in_turn(project: Project, path: Path, record: Mapping[str, str], seconds: f
         return wait_until(attempt, deadline=seconds, pause=0.05, waiting_for=waiting_for, hint="haop guard status")
 
 
-ACTING = locks.Reentrant(ACTING_LOCK, _acquire)
+ACTING = locks.Reentrant(ACTING_LOCK, _acquire_for_command)
 
 
 @contextmanager
 def hold_promotion(project: Project) -> Iterator[None]:
-    """For the drill that kills the guard: while the context is open, a failover waits after the fence."""
+    """Make a failover wait after the fence while the context is open, for the drill that kills the guard."""
     with locks.locked(project.records.parent, PROMOTION_LOCK.path(project), {}):
         yield
 
 
 def await_promotion_allowed(project: Project) -> None:
-    """For the guard, after the fence: wait while a running drill holds the promotion, for some seconds at most."""
+    """Wait, for some seconds at most, while a drill delays the guard's promotion after the fence."""
     with suppress(DeadlineExceeded):
         wait_until(
             lambda: not locks.holder(PROMOTION_LOCK.path(project)),
@@ -146,7 +157,7 @@ def await_promotion_allowed(project: Project) -> None:
 
 
 def reason(project: Project) -> str | None:
-    """Why the guard may not act now; None if it may."""
+    """Return why the guard may not act now; None if it may."""
     if project.is_state_directory_lost:
         return "the cluster's home is missing"
     if pause := paused(project):
@@ -155,18 +166,21 @@ def reason(project: Project) -> str | None:
 
 
 def command(project: Project) -> str | None:
-    """The running command that has the right to move the primary."""
+    """Return the name of the running command that has the right to move the primary, or None."""
     record = holder(project)
     return str(record.get("command")) if record and record.get("command") != _GUARD else None
 
 
 def held_by(project: Project) -> locks.Holder | None:
-    """The command that keeps the guard from acting. A waiter does so only if it was suspended, as by Ctrl-Z."""
+    """Return the command that keeps the guard from acting, or None.
+
+    A waiter does so only if it was suspended, as by Ctrl-Z.
+    """
     return locks.Holder.of(holder(project) or locks.holder(QUEUE_LOCK.path(project)))
 
 
 def will_act(project: Project) -> bool:
-    """Whether a guard runs and is not paused, so that it acts unless a command holds it."""
+    """Return whether a guard runs and is not paused, so that it acts unless a command holds it."""
     return locks.holder(lock_file(project)) is not None and not paused(project)
 
 
@@ -177,7 +191,7 @@ def end_guard(project: Project) -> None:
 
 
 def holder(project: Project) -> Mapping[str, Any] | None:
-    """The record of the running guard or command that has the right to move the primary; None if there is none."""
+    """Return the lock record of the guard or command that has the right to move the primary, or None."""
     return locks.holder(ACTING.path(project))
 
 
@@ -196,15 +210,15 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
         until=None if seconds is None else (now.wall + timedelta(seconds=seconds)).isoformat(timespec="seconds"),
         seconds=now.seconds + (seconds or 0.0),
     )
-    former = paused(project)
-    is_stopped = former is not None and former.is_for_stop
+    previous = paused(project)
+    is_stopped = previous is not None and previous.is_for_stop
     if is_stopped and new_pause.until:
         KEPT_PAUSE.write(project, new_pause)
         if not down_since(project):  # the stop has ended meanwhile
             _restore_kept_pause(project)
         return new_pause
-    if former and former.until and new_pause.is_for_stop:
-        KEPT_PAUSE.write(project, former)
+    if previous and previous.until and new_pause.is_for_stop:
+        KEPT_PAUSE.write(project, previous)
     elif not (is_stopped and new_pause.is_for_stop):
         KEPT_PAUSE.remove(project)
     PAUSE.write(project, new_pause)
@@ -212,7 +226,7 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
 
 
 def resume(project: Project) -> Pause | None:
-    """End the pause; returns the pause that was ended."""
+    """End the guard's pause, and return that pause; None if the guard was not paused."""
     ended = paused(project)
     KEPT_PAUSE.remove(project)
     PAUSE.remove(project)
@@ -220,7 +234,10 @@ def resume(project: Project) -> Pause | None:
 
 
 def end_stop(project: Project) -> None:
-    """The nodes run again: end the pause of their stop. An operator's timed pause goes on until its own end."""
+    """End the guard's pause for a planned stop, once the nodes run again.
+
+    An operator's timed pause goes on until its own end.
+    """
     if not down_since(project):
         return
     _restore_kept_pause(project)
@@ -238,7 +255,10 @@ def _restore_kept_pause(project: Project) -> None:
 
 
 def paused(project: Project, now: Moment | None = None) -> Pause | None:
-    """The current pause. Setting the wall clock neither ends nor prolongs it, unless the machine has been rebooted."""
+    """Return the guard's current pause, or None.
+
+    Setting the wall clock neither ends nor prolongs it, unless the machine has been rebooted.
+    """
     try:
         if not (found := PAUSE.read(project)):
             return None
@@ -253,11 +273,11 @@ def paused(project: Project, now: Moment | None = None) -> Pause | None:
 
 
 def down_since(project: Project) -> datetime | None:
-    """Since when the cluster is stopped on purpose; None if it has been started again."""
+    """Return when the cluster was stopped on purpose; None if it has been started again."""
     pause = paused(project)
     return datetime.fromisoformat(pause.at) if pause and pause.is_for_stop else None
 
 
 def lock_file(project: Project) -> Path:
-    """The lock that the guard holds as long as it runs."""
+    """Return the path of the lock that the guard holds as long as it runs."""
     return GUARD_LOCK.path(project)

@@ -1,6 +1,7 @@
-"""Finds the home and the records of the cluster that a folder belongs to.
+"""Finds the state directory and the records of the cluster that a folder belongs to.
 
-`.env` names the cluster, but that file can be lost, or overwritten from another machine. The home knows its folder.
+`.env` names the cluster, but that file can be lost, or overwritten from another machine. The state directory records
+its project folder.
 """
 
 import os
@@ -28,38 +29,42 @@ def folders_of(root: Path) -> Folders:
 
 
 def state_directory_of(root: Path) -> Path | None:
-    """The home of the folder's cluster. It does not exist before the first start, nor for every kind of cluster."""
+    """Return the state directory of a project folder's cluster, or None.
+
+    It does not exist before the first start, nor for every kind of cluster.
+    """
     if root.parent == directory.ROOT:
         return root
-    written = id_in(root)
-    named = directory.for_cluster(written) if written else directory.linked_from(root / DOT_HAOP)
-    if named and project_folder_of(named) == root:
-        return named
+    env_id = id_in(root)
+    named_directory = directory.for_cluster(env_id) if env_id else directory.linked_from(root / DOT_HAOP)
+    if named_directory and project_folder_of(named_directory) == root:
+        return named_directory
     for state_directory in _state_directories():
         folder = project_folder_of(state_directory)
-        if folder == root and (is_peer(state_directory, written) or _may_describe(root, state_directory)):
+        if folder == root and (is_peer(state_directory, env_id) or _may_belong_to(root, state_directory)):
             return state_directory
-        if folder == root and _is_in_use(named) and _recorded_stamp(state_directory) == stamp(root):
+        if folder == root and _is_in_use(named_directory) and _recorded_stamp(state_directory) == stamp(root):
             return state_directory  # the files of another cluster of this machine were copied over its own
         # A follower of 0.3.0 has not recorded its folder.
-        if folder is None and not _is_in_use(named) and is_peer(state_directory, written):
+        if folder is None and not _is_in_use(named_directory) and is_peer(state_directory, env_id):
             return state_directory
-    return named
+    return named_directory
 
 
 def records_of(root: Path) -> Path:
-    """As `Project.records`, also in a folder whose `haop.toml` cannot be read."""
+    """Return the folder with the records of a project folder's cluster, even if its `haop.toml` cannot be read."""
     return records_in(root, state_directory_of(root))
 
 
 def records_in(root: Path, state_directory: Path | None) -> Path:
+    """Return the folder with the cluster's records: the state directory if it is in use, else `.haop` in `root`."""
     if root == state_directory:  # also while it is lost: what the guard still writes must reach the mirror
         return root
     return state_directory if state_directory and _is_in_use(state_directory) else root / DOT_HAOP
 
 
 def cluster_id(env: bytes) -> str | None:
-    """The ID in the content of a `.env`."""
+    """Return the cluster ID in the content of a `.env`, or None."""
     if ID_KEY.encode() not in env:
         return None
     from haop.project import env_file  # noqa: PLC0415 - only a cluster in containers needs its library
@@ -68,49 +73,55 @@ def cluster_id(env: bytes) -> str | None:
 
 
 def id_in(folder: Path) -> str | None:
-    """The ID in the folder's `.env`; None if that has none, or cannot be read."""
+    """Return the cluster ID in the folder's `.env`; None if the file has no ID or cannot be read."""
     with suppress(OSError, reading.LimitError):
         return cluster_id(reading.read_bytes(folder / ENV))
     return None
 
 
 def name_in(folder: Path) -> str | None:
-    """The cluster's name in the folder's `haop.toml`; None if that cannot be read."""
+    """Return the cluster's name in the folder's `haop.toml`; None if the file cannot be read."""
     with suppress(OSError, ValueError, LookupError, TypeError):
         return str(reading.parse(reading.read_text(folder / CONFIG))["cluster"]["name"])
     return None
 
 
 def project_folder_of(state_directory: Path) -> Path | None:
-    """The cluster's own folder, as its home has recorded it."""
+    """Return the project folder that a state directory has recorded, or None."""
     record = PROJECT_FOLDER.read_if_intact(state_directory)
     return Path(record.path) if record else None
 
 
 def stamp(folder: Path) -> str | None:
-    """A value that a renamed folder keeps, and that no copy has; None if it cannot be read."""
+    """Return the folder's inode number, which survives a rename but not a copy; None if it cannot be read."""
     with suppress(OSError):
         return str(folder.stat().st_ino)
     return None
 
 
-def is_peer(state_directory: Path, identity: str | None) -> bool:
-    """Whether this is the ID of the cluster that this one follows, or that follows it."""
-    if not identity or identity == state_directory.name:
+def is_peer(state_directory: Path, peer_id: str | None) -> bool:
+    """Return whether `peer_id` is the ID of the cluster that is paired with the state directory's cluster."""
+    if not peer_id or peer_id == state_directory.name:
         return False
     stored = (record.read_if_intact(state_directory) or {} for record in (PEER_FILES, BASE_FILES))
-    return any(cluster_id(files.get(ENV, "").encode(errors="replace")) == identity for files in stored)
+    return any(cluster_id(files.get(ENV, "").encode(errors="replace")) == peer_id for files in stored)
 
 
 def release(root: Path) -> None:
-    """Before a new project is written: the cluster of a deleted folder with this path must not take it for its own."""
+    """Make every state directory forget `root` as its project folder, before a new project is written there.
+
+    The cluster of a deleted folder with this path must not take the new project for its own.
+    """
     for state_directory in _state_directories():
         if project_folder_of(state_directory) == root.resolve():
             PROJECT_FOLDER.remove(state_directory)
 
 
-def _may_describe(root: Path, state_directory: Path) -> bool:
-    """One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder."""
+def _may_belong_to(root: Path, state_directory: Path) -> bool:
+    """Return whether the folder `root` may belong to the state directory's cluster, judged by the cluster's name.
+
+    One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder.
+    """
     if name := name_in(root):
         return name == directory.cluster_name(state_directory)
     has_files = (root / CONFIG).exists() or os.path.lexists(root / APPLIED.in_project)

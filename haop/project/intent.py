@@ -21,7 +21,7 @@ def begin(project: Project, action: str, node: str) -> Intent:
 
 
 def write(project: Project, intent: Intent) -> None:
-    """Write the record atomically."""
+    """Write the intent record atomically."""
     INTENT.write(project, intent)
 
 
@@ -35,7 +35,7 @@ def reserve(project: Project) -> None:
 
 
 def read(project: Project) -> Intent | None:
-    """The operation that is neither complete nor undone; None if there is none."""
+    """Return the recorded operation that is neither complete nor undone, or None."""
     try:
         return INTENT.read(project)
     except Damaged:  # the repair needs no detail, and the guard must go on
@@ -43,17 +43,20 @@ def read(project: Project) -> Intent | None:
 
 
 def is_running(project: Project, intent: Intent) -> bool:
-    """Whether the process that began the operation still holds a lock: a guard outlives a failover that failed."""
+    """Return whether the process that began the operation still holds a lock.
+
+    A living process is not enough: a guard outlives a failover that failed.
+    """
     holders = filter(None, (locks.command(project), guard_hold.holder(project)))
     return any((each["pid"], each["process"]) == (intent.pid, intent.process) for each in holders)
 
 
 def drill(project: Project) -> str | None:
-    """The start time of the drill in progress; None if there is none."""
+    """Return the start time of the drill in progress; None if there is none."""
     begun = read(project)
     return begun.at if begun and begun.is_drill else None
 
 
 def clear(project: Project) -> None:
-    """Remove the record: the operation is complete or undone."""
+    """Remove the intent record, once the operation is complete or undone."""
     INTENT.remove(project)

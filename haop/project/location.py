@@ -25,10 +25,10 @@ class FolderLost(Refused):
 
 
 def find(start: Path) -> Path:
-    """The project folder of `start`: the nearest folder, from there upwards, that has or had a `haop.toml`.
+    """Return the project folder of `start`: the nearest folder, from there upwards, that has or had a `haop.toml`.
 
-    In the folder of an application whose database was adopted in place, it is the project that haop's lines in the
-    Compose files name; without them, the subfolder that the adoption created.
+    In the folder of an application whose database was adopted in place, it is the project that the override in the
+    Compose files names; without an override, the subfolder that the adoption created.
 
     Raises:
         Refused: there is none.
@@ -60,7 +60,7 @@ def find(start: Path) -> Path:
 
 
 def adopted_projects(application: Path) -> list[Path]:
-    """The projects in an application's folder that have had its database service."""
+    """Return the project folders within an application's folder that have adopted its database service."""
     traces = (
         f"{STACK}/{ENDPOINT_CLIENT}",
         f"{SERVICE_SECRETS.named('endpoint').in_project}/passfile",
@@ -74,7 +74,7 @@ def _has_compose_file(folder: Path) -> bool:
 
 
 def named_by_compose_files(application: Path) -> Iterator[Path]:
-    """The project folders that haop's lines name. They need not exist."""
+    """Yield the project folders that the override in an application's Compose files names. They need not exist."""
     for file in sorted(application.glob("*.y*ml")):
         with suppress(OSError):
             named = file.is_file() and named_folder.folder_in(file.read_text(errors="replace"))
@@ -83,6 +83,7 @@ def named_by_compose_files(application: Path) -> Iterator[Path]:
 
 
 def is_project(folder: Path) -> bool:
+    """Return whether a folder has a `haop.toml`, or has lost the file but still has an applied configuration."""
     if (folder / CONFIG).is_file():
         return True
     has_state = os.path.lexists(folder / APPLIED.in_project)
@@ -110,7 +111,7 @@ def require_own_files(root: Path) -> None:
 
 
 def _written_paths(root: Path) -> Iterator[Path]:
-    """The existing files and folders that haop itself writes."""
+    """Yield the files and folders in a project folder that haop itself writes."""
     yield from (root / name for name in (ENV, f"{ENV}.example", ".gitignore", STACK, DOT_HAOP))
     for top, folders, files in chain(os.walk(root / STACK), os.walk(root / DOT_HAOP)):
         if Path(top) in {
@@ -119,20 +120,20 @@ def _written_paths(root: Path) -> Iterator[Path]:
         }:  # there the guard listens on a socket
             folders.clear()
             continue
-        # The links of the applied copy are replaced, never written through.
+        # The links of the applied configuration are replaced, never written through.
         links = {CURRENT, NEXT} if Path(top).parent == root / APPLIED.in_project else set()
         yield from (Path(top, name) for name in (*folders, *files) if name not in links)
         folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
 
 
 def require_trusted_place(root: Path) -> None:
-    """Before a project is written: raises `Refused` if it could not be opened there."""
+    """Raise `Refused` if other users could change the files of a new project in `root`."""
     with suppress(OSError):  # the attempt to write explains that better
         trusted(root)
 
 
 def trusted(root: Path) -> Path:
-    """Returns `root`; raises `Refused` if other users can change its files."""
+    """Return `root`, or raise `Refused` if other users can change its files."""
     rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))
     privileges.require_trusted(root, CONFIG, ENV, DOT_HAOP, STACK, *rendered)
     require_own_files(root)

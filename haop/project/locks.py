@@ -32,7 +32,7 @@ _FLOCK = struct.Struct("hhqqi4x")  # struct flock of Linux: type, whence, start,
 
 
 @dataclass(slots=True)
-class _Taken:
+class _Acquisition:
     command: str
     contexts: int = 0
     paths: set[Path] = field(default_factory=set)
@@ -42,38 +42,38 @@ class _Taken:
 class Reentrant:
     """A lock among the records that a process may take again: a demo runs commands, a drill uses parts of `up`."""
 
-    def __init__(self, lock: Entry, take: Callable[[Project, Path, str], AbstractContextManager[object]]) -> None:
-        """`take` gets the project, the lock's file and the command."""
+    def __init__(self, lock: Entry, acquire: Callable[[Project, Path, str], AbstractContextManager[object]]) -> None:
+        """Define the lock; `acquire` takes it, given the project, the lock's file and the command's name."""
         self._lock = lock
-        self._take = take
-        self._held: dict[Path, _Taken] = {}  # by project
+        self._acquire = acquire
+        self._held: dict[Path, _Acquisition] = {}  # by project
 
     def path(self, project: Project) -> Path:
         return self._lock.path(project)
 
     def command(self, project: Project) -> str | None:
-        """The command for which this process holds the lock; None if it does not."""
-        return taken.command if (taken := self._held.get(project.root)) else None
+        """Return the command for which this process holds the lock; None if it does not."""
+        return acquisition.command if (acquisition := self._held.get(project.root)) else None
 
     @contextmanager
     def held(self, project: Project, command: str) -> Iterator[None]:
-        """The lock is released when the last context is closed, in whichever order."""
-        taken = self._held.setdefault(project.root, _Taken(command))
-        taken.contexts += 1
+        """Hold the lock for a command until the last open context is closed, in whichever order."""
+        acquisition = self._held.setdefault(project.root, _Acquisition(command))
+        acquisition.contexts += 1
         try:
-            if taken.contexts == 1:
+            if acquisition.contexts == 1:
                 self.follow(project)
             yield
         finally:
-            taken.contexts -= 1
-            if not taken.contexts:
+            acquisition.contexts -= 1
+            if not acquisition.contexts:
                 self._held.pop(project.root).locks.close()
 
     def follow(self, project: Project) -> None:
         """If this process holds the lock, take it also in the folder to which the records have moved."""
-        if (taken := self._held.get(project.root)) and (path := self.path(project)) not in taken.paths:
-            taken.locks.enter_context(self._take(project, path, taken.command))
-            taken.paths.add(path)
+        if (acquisition := self._held.get(project.root)) and (path := self.path(project)) not in acquisition.paths:
+            acquisition.locks.enter_context(self._acquire(project, path, acquisition.command))
+            acquisition.paths.add(path)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +95,7 @@ class Holder:
 
     @classmethod
     def of(cls, record: Mapping[str, Any] | None) -> Self | None:
-        """None unless it is the record of a command."""
+        """Build the holder from a lock record; None unless a command has written the record."""
         try:
             return cls(**{each.name: record[each.name] for each in fields(cls)}) if record else None
         except KeyError:
@@ -103,7 +103,9 @@ class Holder:
 
 
 def held(project: Project, command: str) -> AbstractContextManager[None]:
-    """No other process changes the cluster while the context is open; this process may open it again.
+    """Return a context that holds the project's lock, so that no other process changes the cluster.
+
+    This process may open the context again.
 
     Programs started meanwhile do not inherit the lock.
 
@@ -114,17 +116,17 @@ def held(project: Project, command: str) -> AbstractContextManager[None]:
 
 
 @contextmanager
-def _take(project: Project, path: Path, command: str) -> Iterator[None]:
+def _acquire_or_refuse(project: Project, path: Path, command: str) -> Iterator[None]:
     record = {"command": command, "actor": actor(), "since": SYSTEM_CLOCK.now().isoformat()}
     with locked(project.records.parent, path, record) as acquired:
         if not acquired:
-            raise _refusal(_read_holder(path), SYSTEM_CLOCK.now())
-        copy = mirror.containing(path)
-        with copy.in_use() if copy else nullcontext():
+            raise _already_running_error(_read_holder(path), SYSTEM_CLOCK.now())
+        state_mirror = mirror.containing(path)
+        with state_mirror.in_use() if state_mirror else nullcontext():
             yield
 
 
-COMMAND = Reentrant(COMMAND_LOCK, _take)
+COMMAND = Reentrant(COMMAND_LOCK, _acquire_or_refuse)
 
 
 class Held:
@@ -135,13 +137,13 @@ class Held:
         self._path = path
 
     def is_current(self) -> bool:
-        """Whether others still compete for this lock: its file may have been removed or replaced."""
+        """Return whether the locked file is still at its path, so that other processes compete for the same lock."""
         return _is_same_file(self._descriptor, self._path)
 
 
 @contextmanager
 def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool = False) -> Iterator[Held | None]:
-    """Hold the lock while the context is open; None if another process holds it. Does not wait.
+    """Hold the file lock at `path` while the context is open; yield None at once if another process holds it.
 
     Programs started meanwhile do not inherit the lock.
 
@@ -162,8 +164,12 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
         return
     try:
         with suppress(OSError):  # a full disk: the lock itself needs no space
-            own = {"pid": os.getpid(), "process": pids.identity(os.getpid()), "queryable": _announce(descriptor)}
-            _write(descriptor, {**own, **record})
+            own = {
+                "pid": os.getpid(),
+                "process": pids.identity(os.getpid()),
+                "queryable": _set_queryable_lock(descriptor),
+            }
+            _write_record(descriptor, {**own, **record})
         yield Held(descriptor, path)
     finally:
         with suppress(OSError):
@@ -174,13 +180,16 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
             for folder in created:
                 _remove_or_flush(folder)
         with suppress(OSError):  # a program that is being started shares the descriptor for a moment
-            _announce(descriptor, fcntl.F_UNLCK)
+            _set_queryable_lock(descriptor, fcntl.F_UNLCK)
             fcntl.flock(descriptor, fcntl.LOCK_UN)
         os.close(descriptor)
 
 
 def _remove_or_flush(folder: Path) -> None:
-    """A refused command leaves nothing. A folder that has got records stays, also over a power cut."""
+    """Remove a folder that was created for a lock if it is empty, and otherwise make it durable.
+
+    A refused command leaves nothing. A folder that has got records stays, also over a power cut.
+    """
     try:
         folder.rmdir()
     except OSError:
@@ -188,7 +197,7 @@ def _remove_or_flush(folder: Path) -> None:
 
 
 def read(path: Path) -> Mapping[str, Any] | None:
-    """The record in the file, even if its process has exited."""
+    """Return the holder's record in a lock file, even if that process has exited; None if the file has no record."""
     try:
         if not path.stat().st_size:  # no holder; the guard polls twice a second, and stat is faster
             return None
@@ -199,15 +208,17 @@ def read(path: Path) -> Mapping[str, Any] | None:
 
 
 def holder(path: Path) -> Mapping[str, Any] | None:
-    """The record of the running process that holds the lock; None if there is none, or no record yet."""
+    """Return the record of the running process that holds the lock; None without a holder, or before its record."""
     record = read(path)
     if not record or not isinstance(record.get("pid"), int):
         return None
-    lives = _is_announced(path) if record.get("queryable") else pids.is_running(record["pid"], record.get("process"))
-    return record if lives else None
+    is_running = (
+        _has_queryable_lock(path) if record.get("queryable") else pids.is_running(record["pid"], record.get("process"))
+    )
+    return record if is_running else None
 
 
-def _announce(descriptor: int, kind: int = fcntl.F_WRLCK) -> bool:
+def _set_queryable_lock(descriptor: int, kind: int = fcntl.F_WRLCK) -> bool:
     """Take or release the lock that others can query. False if the system has none, or takes `flock` for one (NFS)."""
     if sys.platform == "linux":
         with suppress(OSError):
@@ -215,7 +226,7 @@ def _announce(descriptor: int, kind: int = fcntl.F_WRLCK) -> bool:
     return False
 
 
-def _is_announced(path: Path) -> bool:
+def _has_queryable_lock(path: Path) -> bool:
     if sys.platform == "linux":
         with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
             answer = fcntl.fcntl(file, fcntl.F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
@@ -224,7 +235,7 @@ def _is_announced(path: Path) -> bool:
 
 
 def command(project: Project) -> Mapping[str, Any] | None:
-    """The record of the running command that holds the project's lock; None if there is none."""
+    """Return the record of the running command that holds the project's lock, or None."""
     return holder(COMMAND.path(project))
 
 
@@ -235,14 +246,14 @@ def require_not_running(project: Project, *commands: str) -> None:
         Refused: names the command.
     """
     if (record := command(project)) and record.get("command") in commands and record["pid"] != os.getpid():
-        raise _refusal(_read_holder(COMMAND.path(project)), SYSTEM_CLOCK.now())
+        raise _already_running_error(_read_holder(COMMAND.path(project)), SYSTEM_CLOCK.now())
 
 
 def _read_holder(path: Path) -> Holder | None:
     return Holder.of(read(path))
 
 
-def _refusal(holder: Holder | None, now: datetime) -> Refused:
+def _already_running_error(holder: Holder | None, now: datetime) -> Refused:
     if holder is None:
         return Refused(
             "another command is already running on this cluster", hint="wait until it ends; haop status works meanwhile"
@@ -251,15 +262,15 @@ def _refusal(holder: Holder | None, now: datetime) -> Refused:
     hint = f"wait until it ends, or inspect it: ps -fp {holder.pid}; haop status and haop logs work meanwhile"
     return Refused(
         f"`haop {holder.command}` (process {holder.pid}, started by {holder.actor}) has been running on this cluster "
-        f"since {since.astimezone():%H:%M:%S} ({_duration((now - since).total_seconds())})",
+        f"since {since.astimezone():%H:%M:%S} ({_format_duration((now - since).total_seconds())})",
         hint=holder.way_out if pids.is_stopped(holder.pid) else hint,
     )
 
 
-def _duration(seconds: float) -> str:
-    """The duration in its largest unit.
+def _format_duration(seconds: float) -> str:
+    """Format a duration in its largest unit.
 
-    >>> _duration(7.3), _duration(130), _duration(7200)
+    >>> _format_duration(7.3), _format_duration(130), _format_duration(7200)
     ('7 s', '2 min', '2 h')
     """
     for length, unit in ((3600, "h"), (60, "min")):
@@ -268,13 +279,16 @@ def _duration(seconds: float) -> str:
     return f"{max(seconds, 0):.0f} s"
 
 
-def _write(descriptor: int, record: Mapping[str, Any]) -> None:
+def _write_record(descriptor: int, record: Mapping[str, Any]) -> None:
     os.ftruncate(descriptor, 0)
     os.pwrite(descriptor, json.dumps(record).encode() + b"\n", 0)
 
 
 def _acquire(path: Path, root: Path, folders: list[Path]) -> int | None:
-    """A descriptor that holds the lock; None if another process does. Python closes it in programs that it starts."""
+    """Lock the file and return its descriptor; None if another process holds the lock.
+
+    Python closes the descriptor in programs that it starts.
+    """
     while True:
         try:
             for folder in reversed(folders):
@@ -322,7 +336,7 @@ def _open(path: Path) -> int:
 
 
 def _is_same_file(descriptor: int, path: Path) -> bool:
-    """Whether the path still names the opened file."""
+    """Return whether the path still names the opened file."""
     try:
         return os.path.samestat(os.fstat(descriptor), path.stat())
     except FileNotFoundError:

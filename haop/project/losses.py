@@ -1,4 +1,4 @@
-"""Losses of acknowledged commits that no operator has acknowledged yet: `.haop/losses/open.json`.
+"""Losses of acknowledged commits that no operator has acknowledged yet: the record `losses/open.json`.
 
 Over several hosts it is a copy of the record in etcd (`shared_losses`), for the time when etcd is down or has lost it.
 """
@@ -21,7 +21,7 @@ _LOG = logging.getLogger(__name__)
 
 
 def read(project: Project) -> list[Loss]:
-    """The open losses, the oldest first.
+    """Return the losses that no operator has acknowledged, the oldest first.
 
     Raises:
         HaopError: the record is damaged.
@@ -33,7 +33,9 @@ def read(project: Project) -> list[Loss]:
 
 
 def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
-    """Like `read`; over hosts it first merges the record with that in etcd, whose members at `silent` are not asked.
+    """Return the unacknowledged losses, over several hosts after merging the local record with etcd's.
+
+    The members of etcd at the addresses `silent` are not asked.
 
     Raises:
         HaopError: the record is damaged.
@@ -48,14 +50,14 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
     except ConnectionFailed:
         return known
 
-    found = {loss.identity: loss for loss in (Loss(**each) for each in shared.found)}
+    in_etcd = {loss.identity: loss for loss in (Loss(**each) for each in shared.found)}
 
-    def updated(copy: list[Loss]) -> list[Loss]:
-        every = found | {each.identity: each for each in copy}
-        return sorted((each for each in every.values() if shared.is_open(each.identity)), key=lambda each: each.at)
+    def updated(local: list[Loss]) -> list[Loss]:
+        merged = in_etcd | {each.identity: each for each in local}
+        return sorted((each for each in merged.values() if shared.is_open(each.identity)), key=lambda each: each.at)
 
     with suppress(ConnectionFailed):  # those of a promotion by haop, and those that etcd has lost with its data
-        for loss in (each for each in updated(known) if each.identity not in found):
+        for loss in (each for each in updated(known) if each.identity not in in_etcd):
             shared_losses.add(project, loss.identity, asdict(loss))
     if updated(known) != known:
         with suppress(OSError), _locked(project):  # a user who may only read the folder still sees the losses
@@ -64,7 +66,10 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
 
 
 def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding]:
-    """They name no node, so that they block no switchover. `silent` has the addresses of hosts that do not answer."""
+    """Yield an error finding for each unacknowledged loss.
+
+    The findings name no node, so that they block no switchover. `silent` has the addresses of hosts that do not answer.
+    """
     for loss in refresh(project, silent):
         yield Finding(
             code="commits-lost",
@@ -79,17 +84,17 @@ def add(project: Project, loss: Loss) -> None:
     try:
         with _locked(project):
             known = read(project)
-            for same in [each for each in known if each.overlaps(loss)]:
-                known.remove(same)
-                begin, end = min(same.begin, loss.begin), max(same.end or 0, loss.end or 0) or None
-                loss = replace(loss, begin=begin, end=end, at=same.at, kept=loss.kept or same.kept)
+            for overlapping in [each for each in known if each.overlaps(loss)]:
+                known.remove(overlapping)
+                begin, end = min(overlapping.begin, loss.begin), max(overlapping.end or 0, loss.end or 0) or None
+                loss = replace(loss, begin=begin, end=end, at=overlapping.at, kept=loss.kept or overlapping.kept)
             OPEN_LOSSES.write(project, [*known, loss])
     except (HaopError, OSError) as error:
         _LOG.warning("cannot store the loss of %s: %s", loss, error)
 
 
 def withdraw(project: Project, node: str) -> None:
-    """Forget the losses of unknown extent of a node, which has told what it had."""
+    """Forget a node's losses of unknown extent, once the node has reported how far its WAL reaches."""
     with _locked(project):
         OPEN_LOSSES.write(project, [each for each in read(project) if each.node != node or each.end is not None])
 
@@ -113,13 +118,13 @@ def acknowledge(project: Project) -> list[Loss]:
         known = read(project)
         for loss in known:
             if project.spec.hosts:
-                _close_for_all(project, loss)
+                _close_in_etcd(project, loss)
             project.record("acknowledge", "done", at=SYSTEM_CLOCK.now(), node=loss.node, detail=f"lost: {loss}")
         OPEN_LOSSES.remove(project)
     return known
 
 
-def _close_for_all(project: Project, loss: Loss) -> None:
+def _close_in_etcd(project: Project, loss: Loss) -> None:
     from haop.project import shared_losses  # noqa: PLC0415 - see above
 
     try:

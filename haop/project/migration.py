@@ -1,4 +1,7 @@
-"""Brings a cluster's records to their place. Only a command that changes something does that, under the lock."""
+"""Moves a cluster's records from `.haop` to its state directory.
+
+Only a command that changes something does that, under the lock.
+"""
 
 import os
 from contextlib import suppress
@@ -10,11 +13,14 @@ from haop.state import directory
 from haop.state.record import Damaged
 
 
-def run(project: Project, own: Path | None = None) -> None:
-    """`own` is the cluster's own folder, if a caller that holds the lock has found it."""
-    if own:
+def run(project: Project, found_folder: Path | None = None) -> None:
+    """Move the records into the state directory if necessary, unless the disk is full or another command runs.
+
+    `found_folder` is recorded as the project folder; pass it only while holding the project's lock.
+    """
+    if found_folder:
         with suppress(OSError, Damaged):  # the command may be about to free a full disk
-            project_folder.remember(project, own)
+            project_folder.remember(project, found_folder)
     if directory.are_gathered(project.dot_haop, project.records, is_project_folder=_is_project_folder(project)):
         return
     # The disk may be full, or another command may be running: the records can be read, and the next command does it.
@@ -23,13 +29,16 @@ def run(project: Project, own: Path | None = None) -> None:
 
 
 def gather(project: Project) -> None:
-    """For a caller that holds the lock."""
+    """Move the records from `.haop` into the state directory. The caller must hold the project's lock."""
     directory.gather(project.dot_haop, project.records, is_project_folder=_is_project_folder(project))
 
 
 def _is_project_folder(project: Project) -> bool:
-    """Only that has the present records of an earlier release. `haop up` finds out which folder it is."""
+    """Return whether `project.root` counts as the cluster's project folder, and not as a copied folder.
+
+    Only the project folder has the present records of an earlier release. `haop up` finds out which folder it is.
+    """
     if identity.is_peer(project.records, identity.id_in(project.root)):
         return False
-    own = identity.project_folder_of(project.records)
-    return own is not None and (own == project.root or not os.path.isdir(own))  # noqa: PTH112 - it never raises
+    recorded = identity.project_folder_of(project.records)
+    return recorded is not None and (recorded == project.root or not os.path.isdir(recorded))  # noqa: PTH112 - it never raises

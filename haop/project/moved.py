@@ -22,39 +22,42 @@ def set_departure(project: Project, departure: Departure | None) -> None:
 
 
 def departure(project: Project) -> Departure | None:
-    """The record of the cluster's move; None if it has not moved."""
+    """Return the record of the cluster's move; None if it has not moved."""
     found = DEPARTURE.read(project)
-    return replace(found, to=_located(project, found.to)) if found else None
+    return replace(found, to=_locate_other_folder(project, found.to)) if found else None
 
 
 def set_arrival(project: Project, arrival: Arrival | None) -> None:
-    """Record that the cluster is a copy of another one; None removes the record."""
+    """Record that the cluster is the destination of an unfinished move; None removes the record."""
     ARRIVAL.write(project, arrival)
 
 
 def arrival(project: Project) -> Arrival | None:
-    """The record of the cluster's source; None if the cluster is not a copy."""
+    """Return the record of the cluster's source; None unless the cluster is the destination of an unfinished move."""
     found = ARRIVAL.read(project)
-    return replace(found, origin=_located(project, found.origin)) if found else None
+    return replace(found, origin=_locate_other_folder(project, found.origin)) if found else None
 
 
 def is_arriving(root: Path) -> bool:
-    """Whether the cluster of another folder is still a copy."""
+    """Return whether the cluster in the folder `root` is the destination of an unfinished move."""
     return ARRIVAL.exists(folders_of(root))
 
 
 def source(project: Project) -> Endpoint | None:
-    """The primary of the source cluster; None if this cluster is not a copy."""
+    """Return the address of the source cluster's primary; None unless a move to this cluster is unfinished."""
     found = arrival(project)
     return Endpoint(found.host, found.port) if found else None
 
 
-def _located(project: Project, recorded: str) -> str:
-    """The other cluster's folder, also after a rename of the folder that holds both. They share their authority."""
-    beside = project.root.parent / Path(recorded).name
-    if beside != project.root and not os.path.lexists(recorded):
+def _locate_other_folder(project: Project, recorded: str) -> str:
+    """Return the folder of a move's other cluster, even after a rename of the folder that holds both projects.
+
+    The other cluster is recognised by the certificate authority that both share.
+    """
+    sibling = project.root.parent / Path(recorded).name
+    if sibling != project.root and not os.path.lexists(recorded):
         with suppress(OSError):
             key = project.authority / "ca.key"  # its certificate may have been renewed
-            if (beside / key.relative_to(project.root)).read_bytes() == key.read_bytes():
-                return str(beside)
+            if (sibling / key.relative_to(project.root)).read_bytes() == key.read_bytes():
+                return str(sibling)
     return recorded

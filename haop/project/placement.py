@@ -1,7 +1,7 @@
 """Where a Compose cluster's records and guard are on this machine; `haop.operations.placement` decides it.
 
-By default the records are in the cluster's home, `/var/lib/haop/CLUSTER_ID`, and the guard is a service. The stored
-reasons say why not.
+By default the records are in the cluster's state directory, `/var/lib/haop/CLUSTER_ID`, and the guard is a service. The
+stored reasons say why not.
 """
 
 import os
@@ -19,7 +19,10 @@ _TRACES_OF_A_START = (GUARD_LOCK, LAST_PRIMARY, SUPERUSER_PASSWORDS)
 
 
 class NotPlaced(HaopError):
-    """The home or the guard's service does not work on this machine; `instead` is a placement without it."""
+    """The state directory or the guard's service does not work on this machine.
+
+    `instead` is a placement that does without it.
+    """
 
     def __init__(self, message: str, instead: Placement) -> None:
         super().__init__(message, hint=Hint("haop up does without it", "up"))
@@ -27,7 +30,10 @@ class NotPlaced(HaopError):
 
 
 def read(folder: Path) -> Placement:
-    """The placement that is stored in a folder. A cluster that an earlier release has started has none, and no home."""
+    """Return the placement that is stored in a folder, or the default.
+
+    A cluster that an earlier release has started has no stored placement, and no state directory.
+    """
     if stored := PLACEMENT.read_if_intact(folder):
         return stored
     if folder.parent != directory.ROOT and has_run(folder):
@@ -36,5 +42,5 @@ def read(folder: Path) -> Placement:
 
 
 def has_run(records: Path) -> bool:
-    """Whether these records are of a cluster that was started once."""
+    """Return whether the folder `records` belongs to a cluster that has ever been started."""
     return any(os.path.exists(entry.path(records)) for entry in _TRACES_OF_A_START)  # noqa: PTH110 - it never raises

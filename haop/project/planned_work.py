@@ -18,11 +18,13 @@ _VALID_SECONDS = 45.0  # for a restart of the guard, or for the start of the pri
 
 
 def note(records: Path, work: str | None) -> None:
+    """Record or renew the operator's current work, for the link to report; None removes the record."""
     with suppress(OSError):  # then the work raises alerts
         PLANNED_WORK.write(records, work or None)
 
 
 def noted(records: Path) -> str | None:
+    """Return the operator's recorded work; None if there is no record or it has expired."""
     with suppress(OSError, ValueError):
         if abs(time.time() - PLANNED_WORK.path(records).stat().st_mtime) < _VALID_SECONDS:
             return PLANNED_WORK.read(records)
@@ -35,7 +37,10 @@ def running_command(project: Project) -> str | None:
 
 
 def promotion_within(project: Project, span: timedelta) -> datetime | None:
-    """When this machine was last promoted. Before that, backups and drills were the other machine's work."""
+    """Return when this machine was last promoted; None unless that was within the last `span`.
+
+    Before that, backups and drills were the other machine's work.
+    """
     if project.spec.has_link:
         now = SYSTEM_CLOCK.now()
         for event in project.newest_events():

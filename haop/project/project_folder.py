@@ -1,8 +1,8 @@
-"""Tells a cluster's own folder from copies of it on the same machine.
+"""Distinguishes a cluster's project folder from copied folders on the same machine.
 
-The own folder is the one from which the cluster was first started, for as long as it exists. `haop up` elsewhere does
-not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts each
-operator has an own folder: a clone from git gets a new record with `haop join`, and a copy has that of its original.
+The project folder is the one from which the cluster was first started, for as long as it exists. `haop up` elsewhere
+does not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts each
+operator has a project folder: a clone from git gets a new record with `haop join`, and a copy has that of its original.
 """
 
 import json
@@ -21,10 +21,10 @@ from haop.system import pids
 
 
 def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
-    """The own folder of the data and backups that this project uses; None if it is unknown or gone.
+    """Return the project folder that owns this project's data and backups; None if it is unknown or gone.
 
     Args:
-        project: its root is returned if that is the own folder, under whichever path it is known.
+        project: its root is returned if that is the project folder, under whichever path it is known.
         origins: folders from which the cluster has run, the earliest first. They count if the recorded folder is gone,
             or if an earlier release has recorded none.
 
@@ -32,29 +32,29 @@ def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
         Damaged: the record cannot be read.
     """
     record = next(filter(None, map(PROJECT_FOLDER.read, _record_folders(project))), None)
-    for folder in chain(_places(record, project.root) if record else (), origins):
-        if _is_same(folder, project.root):
+    for folder in chain(_candidate_paths(record, project.root) if record else (), origins):
+        if _is_same_folder(folder, project.root):
             return project.root
-        if _is_original(folder, project):
+        if _may_share_resources(folder, project):
             return folder
     return None
 
 
 def claim(project: Project) -> None:
-    """Record the own folder of a cluster that was just started: this one, unless it has another."""
+    """Record `project.root` as the project folder of a cluster that was just started, unless it has another."""
     if project.uses_folder:
         with suppress(OSError, Damaged):  # neither may prevent a start
             remember(project, find(project) or project.root)
 
 
 def take_over(project: Project) -> None:
-    """Make this the own folder, whichever it was."""
+    """Make `project.root` the cluster's project folder in place of any other, and write an audit event."""
     remember(project, project.root)
     audit.record(project, "join", f"the cluster's own folder is {project.root}")
 
 
 def remember(project: Project, folder: Path | None) -> None:
-    """Record `folder` as the cluster's own; None removes the record."""
+    """Record `folder` as the cluster's project folder; None removes the record."""
     wanted = (
         ProjectFolder(os.fsencode(folder).decode(errors="surrogateescape"), identity.stamp(folder)) if folder else None
     )
@@ -64,7 +64,10 @@ def remember(project: Project, folder: Path | None) -> None:
 
 
 def has_same_nodes(project: Project, folder: Path) -> bool:
-    """Whether both folders operate the same containers. A copy of a local project has nodes of its own."""
+    """Return whether the project and the project in `folder` operate the same containers.
+
+    A copy of a local project has nodes of its own.
+    """
     with suppress(BadConfiguration, OSError):
         if other := peek(folder):
             return project.state_directory is not None and other.state_directory == project.state_directory
@@ -76,8 +79,11 @@ def _record_folders(project: Project) -> list[Path]:
     return [*dict.fromkeys((project.records, project.dot_haop))]
 
 
-def _places(record: ProjectFolder, root: Path) -> Iterator[Path]:
-    """The recorded path; then where the folder is if it was moved to `root`, or if one part of its path was renamed."""
+def _candidate_paths(record: ProjectFolder, root: Path) -> Iterator[Path]:
+    """Yield the paths at which the recorded project folder may be now.
+
+    The recorded path comes first; then `root` if the folder was moved there, and paths with one component renamed.
+    """
     yield (path := Path(os.fsdecode(record.path.encode(errors="surrogateescape"))))
     moved = [root]
     with suppress(OSError):
@@ -86,29 +92,29 @@ def _places(record: ProjectFolder, root: Path) -> Iterator[Path]:
     yield from (each.resolve() for each in moved if record.stamp and identity.stamp(each) == record.stamp)
 
 
-def _is_same(folder: Path, root: Path) -> bool:
+def _is_same_folder(folder: Path, root: Path) -> bool:
     with suppress(OSError):
         return folder.samefile(root)
     return False
 
 
-def _is_original(folder: Path, project: Project) -> bool:
-    """Whether another folder has a cluster that shares something with this project, or may do so."""
-    if _is_same(folder, project.root):
+def _may_share_resources(folder: Path, project: Project) -> bool:
+    """Return whether another folder has a cluster that shares something with this project, or may do so."""
+    if _is_same_folder(folder, project.root):
         return False
     try:
         other = peek(folder)
         if not (other and (other.state_directory or other.spec.hosts or NODE_FOLDERS.path(other).is_dir())):
             return False
-        return not {*_resources(other)}.isdisjoint(_resources(project))
+        return not {*_shareable_resources(other)}.isdisjoint(_shareable_resources(project))
     except BadConfiguration:
         return True
-    except OSError:  # another user's folder; but without a home the path may be one of another machine
+    except OSError:  # another user's folder; but without a state directory it may be another machine's path
         return project.records != project.dot_haop
 
 
-def _resources(project: Project) -> Iterator[Path | str | int]:
-    """What a copy of the folder can still lead to: containers, volumes, repositories, other disks, processes."""
+def _shareable_resources(project: Project) -> Iterator[Path | str | int]:
+    """Yield what a copied folder may share with its original: containers, volumes, repositories, disks, processes."""
     if project.state_directory:
         yield project.state_directory
     if project.spec.hosts:

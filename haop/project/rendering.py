@@ -50,13 +50,15 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
         endpoints: the address of each node for its peers.
         networks: the addresses of clients and standbys, as `pg_hba.conf` writes them.
     """
-    own = {key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()}
+    sidecar_values = {
+        key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()
+    }
     sidecar_files = dict.fromkeys(name for sidecar in spec.all_sidecars.values() for name in sidecar.templates)
     return {
         "node.sh": _render("node.sh", _node_script_values(spec, endpoints)),
         "pg_hba.conf": _render("pg_hba.conf", _pg_hba_values(spec, networks)),
         "postgresql.conf": _render("postgresql.conf", _postgresql_conf_values(spec)),
-        **_render_all(sidecar_files, {**_script_values(spec), **own}),
+        **_render_all(sidecar_files, {**_script_values(spec), **sidecar_values}),
         **_render_all(["adopted.sh"] if spec.application.volumes else [], _adopted_script_values(spec)),
     }
 
@@ -91,8 +93,8 @@ def compose(
         endpoint_volume=spec.application.endpoint_volume,
         places=endpoints,
     )
-    copies = {name: path for service in services.values() for name, path in service.files.items()}
-    texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **copies}.items()}
+    static_files = {name: path for service in services.values() for name, path in service.files.items()}
+    texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **static_files}.items()}
     return {
         "compose.yaml": _with_checksum(_render("compose.yaml", values)),
         **_render_all(["apply.sh", "health.sh", "init_scripts.sh"], _script_values(spec)),
@@ -139,17 +141,19 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
     return files
 
 
-def new_cluster(spec: ClusterSpec, shared: Iterable[str], more: template_values.Initdb) -> dict[str, str]:
+def new_cluster(
+    spec: ClusterSpec, managed_by_patroni: Iterable[str], initdb_values: template_values.Initdb
+) -> dict[str, str]:
     """Render the files with which a Patroni node creates a new cluster, and return their texts by file name.
 
     Args:
         spec: the cluster as `haop.toml` declares it.
-        shared: the settings that Patroni manages.
-        more: the values of `initdb.sh`.
+        managed_by_patroni: the settings that Patroni manages.
+        initdb_values: the values of `initdb.sh`.
     """
     return {
-        "initdb.sh": _render("initdb.sh", {"cluster": spec.name, **more}),
-        "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec, shared)),
+        "initdb.sh": _render("initdb.sh", {"cluster": spec.name, **initdb_values}),
+        "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec, managed_by_patroni)),
         "init_scripts.sh": _render("init_scripts.sh", _script_values(spec)),
         "roles.sql": _ROLES.read_text(encoding="utf-8"),
     }
@@ -191,13 +195,13 @@ def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
     keys += map(spec.password_key, spec.roles)
     env = environment.get_template("project/env.j2")
-    shape = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
+    env_values = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
     return {
         "haop.toml": toml,
         ".env": env.render(
-            shape, example=False, secret=lambda: secrets.token_urlsafe(24), identity=lambda: secrets.token_hex(8)
+            env_values, example=False, secret=lambda: secrets.token_urlsafe(24), identity=lambda: secrets.token_hex(8)
         ),
-        ".env.example": env.render(shape, example=True, secret=lambda: "change-me", identity=lambda: "change-me"),
+        ".env.example": env.render(env_values, example=True, secret=lambda: "change-me", identity=lambda: "change-me"),
         ".gitignore": environment.get_template("project/gitignore.j2").render(),
     }
 

@@ -17,6 +17,6 @@ def write(project: Project, passwords: Mapping[str, str]) -> None:
 
 
 def others(project: Project, passwords: Mapping[str, str]) -> dict[str, str]:
-    """Those of these roles' passwords that may be set."""
+    """Return the given passwords by role without the retired passwords, which must not be set."""
     retired = read(project)
     return {role: password for role, password in passwords.items() if retired.get(role) != password}

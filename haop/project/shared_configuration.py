@@ -21,11 +21,13 @@ from haop.project.names import ENV
 
 @dataclass(frozen=True, slots=True)
 class Shared:
+    """The text of the applied `haop.toml` in etcd, and the signature of the `.env` that was applied with it."""
+
     config: str
     env_signature: str
 
     def env_in(self, project: Project) -> str | None:
-        """The applied `.env`, if the project or its folder has it."""
+        """Return the text of the applied `.env` if the project or its folder has it, and otherwise None."""
         texts = [project.text(ENV)]
         with suppress(OSError, ValueError):
             texts.append(reading.read_bytes(project.root / ENV).decode())
@@ -33,7 +35,7 @@ class Shared:
 
 
 def write(project: Project) -> None:
-    """Raises `ConnectionFailed` unless etcd has a quorum."""
+    """Store the project's signed `haop.toml` in etcd. Raises `ConnectionFailed` unless etcd has a quorum."""
     value = ""  # without the key, at least no outdated one stays
     if _can_sign(project):
         env_signature = _signature(project, reading.plain(project.text(ENV)))
@@ -43,11 +45,11 @@ def write(project: Project) -> None:
         raise ConnectionFailed("etcd does not answer")
     member, present = answer
     if present != value:
-        client.put([member], project.tls, _key(project), value)
+        client.put([member], project.tls, _etcd_key(project), value)
 
 
 def read(project: Project) -> Shared | None:
-    """None if etcd does not answer, or has no configuration that an operator has signed."""
+    """Return the applied configuration from etcd; None if etcd does not answer or has none with a valid signature."""
     if not (_can_sign(project) and (answer := _first_answer(project))):
         return None
     signature, _, content = answer[1].partition(" ")
@@ -58,14 +60,17 @@ def read(project: Project) -> Shared | None:
 
 
 def _first_answer(project: Project) -> tuple[Endpoint, str] | None:
-    """Ask all members at once: a lost host must not delay every command."""
+    """Return the first etcd member that answers, with its stored configuration; None if no member answers.
+
+    All members are asked at once: a lost host must not delay every command.
+    """
     members, answers = client.members(project.spec), queue.SimpleQueue[tuple[Endpoint, str] | None]()
 
     def ask(member: Endpoint) -> None:
         answer = None
         try:
             with suppress(ConnectionFailed, OSError, ValueError):  # `haop status` reports the member
-                answer = member, client.get([member], project.tls, _key(project)) or ""
+                answer = member, client.get([member], project.tls, _etcd_key(project)) or ""
         finally:
             answers.put(answer)
 
@@ -85,5 +90,5 @@ def _signature(project: Project, text: str) -> str:
     return hmac.new((project.tls / "ca.key").read_bytes(), text.encode(), "sha256").hexdigest()
 
 
-def _key(project: Project) -> str:
+def _etcd_key(project: Project) -> str:
     return f"/haop/{project.spec.name}/applied"

@@ -12,7 +12,10 @@ _FOLDER = Path(__file__).parent / "__pycache__"
 
 
 class TemplateCache(jinja2.FileSystemBytecodeCache):
-    """Jinja compares the template's text and Python's version. Without a usable file it compiles the template."""
+    """A cache of compiled Jinja templates that tolerates damaged files and a read-only folder.
+
+    Jinja compares the template's text and Python's version. Without a usable file it compiles the template.
+    """
 
     def __init__(self, folder: Path = _FOLDER) -> None:
         super().__init__(str(folder), f"template-%s.haop-{__version__}.jinja-{jinja2.__version__}")

@@ -21,6 +21,8 @@ Keys: TypeAlias = tuple[str | int, ...]  # from the top of the document; a numbe
 
 @dataclass(frozen=True, slots=True)
 class Statement:
+    """One header, assignment, comment or blank line of a TOML text."""
+
     text: str  # whole lines, with their ends
     table: Keys  # of the header above it, or its own
     keys: Keys  # what it defines; none for a comment or a blank line
@@ -34,12 +36,12 @@ class Statement:
 
 
 def parse(text: str) -> dict[str, Any]:
-    """The document, whatever the line ends and the byte order mark. Raises `tomllib.TOMLDecodeError`."""
-    return tomllib.loads(_with_plain_ends(text).removeprefix("\ufeff"))
+    """Parse a TOML text, whatever its line ends and byte order mark. Raises `tomllib.TOMLDecodeError`."""
+    return tomllib.loads(_normalise_newlines(text).removeprefix("\ufeff"))
 
 
 def meaning(text: str) -> dict[str, Any] | None:
-    """As `parse`, but None if the text is not TOML."""
+    """Parse a TOML text; return None if the text is not valid."""
     try:
         return parse(text)
     except tomllib.TOMLDecodeError:
@@ -47,25 +49,28 @@ def meaning(text: str) -> dict[str, Any] | None:
 
 
 def is_same(one: object, other: object) -> bool:
-    """Unlike `==`, this tells 1 from 1.0 and from true."""
+    """Return whether two TOML values are equal in value and type. Unlike `==`, this tells 1 from 1.0 and from true."""
     return _canonical(one) == _canonical(other)
 
 
 def lines(text: str) -> list[str]:
-    """With their ends. `str.splitlines` also splits at characters that a comment may contain."""
+    """Split a text into lines, keeping the line ends.
+
+    `str.splitlines` also splits at characters that a comment may contain.
+    """
     return io.StringIO(text, newline="").readlines()
 
 
 def split(text: str) -> Iterator[Statement]:
-    """The statements of a valid text; together they are that text."""
+    """Yield the statements of a valid TOML text; joined, they are the text again."""
     table: Keys = ()
     entries: Counter[Keys] = Counter()
-    for written in _complete(text):
+    for written in _statement_texts(text):
         beginning = written.lstrip()
         if not beginning or beginning.startswith("#"):
             yield Statement(written, table, ())
         elif beginning.startswith("["):
-            *parents, last = _names(written)
+            *parents, last = _key_components(written)
             table = ()
             for name in parents:
                 table += (name,)
@@ -77,27 +82,28 @@ def split(text: str) -> Iterator[Statement]:
                 table += (entries[table] - 1,)
             yield Statement(written, table, table)
         else:
-            yield Statement(written, table, (*table, *_names(written)))
+            yield Statement(written, table, (*table, *_key_components(written)))
 
 
 def header(keys: Keys) -> str:
+    """Return the header of the table, or of the entry of an array of tables, at `keys`."""
     if isinstance(keys[-1], int):
-        return f"[[{_dotted(keys)}]]"
-    return f"[{_dotted(keys)}]"
+        return f"[[{_dotted_key(keys)}]]"
+    return f"[{_dotted_key(keys)}]"
 
 
 def assignment(keys: Keys, value: object) -> str:
-    return f"{_dotted(keys)} = {_inline(value).as_string()}"
+    return f"{_dotted_key(keys)} = {_inline_item(value).as_string()}"
 
 
 def with_value(text: str, value: object) -> str:
-    """An assignment with another value."""
+    """Return the assignment `text` with its value replaced, keeping its layout and comments."""
     import tomlkit
 
     body = text.rstrip("\r\n")
     ending = text.removeprefix(body)
-    document = tomlkit.parse(_with_plain_ends(body))
-    *parents, last = _names(text)
+    document = tomlkit.parse(_normalise_newlines(body))
+    *parents, last = _key_components(text)
     table: Any = document
     for name in parents:
         table = table[name]
@@ -106,7 +112,10 @@ def with_value(text: str, value: object) -> str:
 
 
 def _assign(parent: Any, key: str | int, value: object) -> None:
-    """Arrays and inline tables change in place, for the sake of their layout and the comments in them."""
+    """Set `parent[key]` in a tomlkit document.
+
+    Arrays and inline tables change in place, for the sake of their layout and the comments in them.
+    """
     old = parent[key]
     if is_same(parent.unwrap()[key], value):
         return
@@ -116,11 +125,14 @@ def _assign(parent: Any, key: str | int, value: object) -> None:
         for name, each in value.items():
             _assign(old, name, each)
     else:
-        parent[key] = _inline(value)
+        parent[key] = _inline_item(value)
 
 
 def _has_same_keys(old: object, new: object) -> bool:
-    """Otherwise an inline table is written anew: tomlkit may misplace commas and dotted keys in it."""
+    """Return whether two values have the same keys in all their nested tables.
+
+    Otherwise an inline table is written anew: tomlkit may misplace commas and dotted keys in it.
+    """
     if not isinstance(old, dict):
         return not isinstance(new, dict)
     return isinstance(new, dict) and set(old) == set(new) and all(_has_same_keys(old[key], new[key]) for key in new)
@@ -135,10 +147,10 @@ def _assign_elements(array: Any, values: list[Any]) -> None:
             if index < end:
                 _assign(array, index, value)
             else:
-                array.insert(index, _inline(value))
+                array.insert(index, _inline_item(value))
 
 
-def _inline(value: object) -> Any:
+def _inline_item(value: object) -> Any:
     import tomlkit
 
     array = tomlkit.array()  # in an array, a table gets no header
@@ -146,7 +158,7 @@ def _inline(value: object) -> Any:
     return array.item(0)
 
 
-def _complete(text: str) -> Iterator[str]:
+def _statement_texts(text: str) -> Iterator[str]:
     pending = ""
     for line in lines(text):
         pending += line
@@ -156,13 +168,13 @@ def _complete(text: str) -> Iterator[str]:
 
 
 @lru_cache(maxsize=1024)  # each step of an edit splits the text again
-def _names(statement: str) -> tuple[str, ...]:
-    """The parts of its dotted key, without quotes."""
+def _key_components(statement: str) -> tuple[str, ...]:
+    """Return the components of a statement's dotted key, without quotes."""
     import tomlkit
     from tomlkit.items import Table
 
     names = []
-    item: Any = tomlkit.parse(_with_plain_ends(statement))
+    item: Any = tomlkit.parse(_normalise_newlines(statement))
     while isinstance(item, tomlkit.TOMLDocument | Table) and item:
         (name,) = item
         names.append(name)
@@ -170,7 +182,7 @@ def _names(statement: str) -> tuple[str, ...]:
     return tuple(names)
 
 
-def _dotted(keys: Keys) -> str:
+def _dotted_key(keys: Keys) -> str:
     import tomlkit
 
     return ".".join(tomlkit.key(key).as_string() for key in keys if isinstance(key, str))
@@ -180,5 +192,5 @@ def _canonical(value: object) -> str:
     return json.dumps(value, sort_keys=True, default=str)
 
 
-def _with_plain_ends(text: str) -> str:
+def _normalise_newlines(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")

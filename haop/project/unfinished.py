@@ -20,7 +20,7 @@ ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
 
 @dataclass(frozen=True, slots=True)
 class Unfinished:
-    """One piece of such work. The hint of its finding names the command that completes it."""
+    """An operation that was begun and is not complete. The hint of its finding names the command that completes it."""
 
     finding: Finding
     own_commands: Collection[str] = ()  # only these and `ALWAYS_ALLOWED` may change the cluster; none: all may
@@ -33,10 +33,10 @@ class Unfinished:
 
 
 def find(project: Project) -> Iterator[Unfinished]:
-    """All unfinished work, and the damaged records."""
-    sources: list[Callable[[Project], Iterator[Unfinished]]] = [_move]
+    """Yield each unfinished operation of the cluster, and each damaged record of one."""
+    sources: list[Callable[[Project], Iterator[Unfinished]]] = [_unfinished_move]
     sources += [module.unfinished for module in modules("unfinished")]
-    for source in (*sources, _replacement, _operation):
+    for source in (*sources, _unfinished_post_restore, _unfinished_intent):
         try:
             yield from source(project)
         except Damaged as error:
@@ -57,25 +57,26 @@ def require_allowed(project: Project, command: str, *, changing: bool = False) -
 
 
 def leading_out(project: Project, hint: str | None) -> str | None:
-    """The hint; or, if its command would be refused, the one that completes the work."""
-    return _instead_of_refused(list(find(project)), hint) or hint
+    """Return `hint`, or the hint that completes the unfinished work if that work would refuse the hinted command."""
+    return _hint_of_blocking_work(list(find(project)), hint) or hint
 
 
 def findings(project: Project) -> Iterator[Finding]:
+    """Yield the finding of each unfinished operation."""
     return (work.finding for work in find(project))
 
 
 def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> list[Finding]:
-    """These findings, with hints that complete unfinished work instead of a part of it."""
+    """Return the findings with hints that complete unfinished work, in place of hints that would not."""
     works = list(find(project))
     repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
-    whole = next((work.finding.hint for work in works if work.includes_up), None)
+    completing_hint = next((work.finding.hint for work in works if work.includes_up), None)
 
     def hint(finding: Finding) -> str | None:
-        if instead := _instead_of_refused(works, finding.hint):
+        if instead := _hint_of_blocking_work(works, finding.hint):
             return instead
-        if whole and isinstance(finding.hint, OnlyUp):
-            return whole
+        if completing_hint and isinstance(finding.hint, OnlyUp):
+            return completing_hint
         if finding.code == "fenced" and "rejoin" in commands_of(finding.hint):
             return repairs.get(finding.node) or repairs.get(None) or finding.hint  # None: of the whole cluster
         return finding.hint
@@ -84,14 +85,16 @@ def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> li
 
 
 def interrupted(message: str, hint: str, node: str | None = None) -> Finding:
+    """Return the warning about an interrupted operation."""
     return Finding(code="interrupted", severity=Severity.WARNING, node=node, message=message, hint=hint)
 
 
 def in_progress(summary: str) -> Unfinished:
+    """Return the report of an operation that is still running; it blocks no command."""
     return Unfinished(Finding(code="in-progress", severity=Severity.INFO, message=f"in progress: {summary}"))
 
 
-def _instead_of_refused(works: Collection[Unfinished], hint: str | None) -> str | None:
+def _hint_of_blocking_work(works: Collection[Unfinished], hint: str | None) -> str | None:
     commands = commands_of(hint) - {"adopt"}  # it is run in the application's folder, and finds its cluster itself
     for work in works:
         if work.finding.hint and not all(work.allows(command, changing=True) for command in commands):
@@ -99,23 +102,23 @@ def _instead_of_refused(works: Collection[Unfinished], hint: str | None) -> str 
     return None
 
 
-def _move(project: Project) -> Iterator[Unfinished]:
-    left, copy = moved.departure(project), moved.arrival(project)
-    if left and moved.is_arriving(Path(left.to)):
-        message = f"the move to {left.to} is not finished, and writes are stopped"
-        hint = f"complete it: haop -C {project.root} move {left.to}"
-    elif left:
-        message = f"this cluster has moved to {left.to}"
-        hint = f"work there: haop -C {left.to} status; to move back: haop move --back"
-    elif copy:
-        message = f"this cluster is a copy of the one in {copy.origin}"
-        hint = f"complete the move: haop -C {copy.origin} move {project.root}; what it does: haop logs"
+def _unfinished_move(project: Project) -> Iterator[Unfinished]:
+    departure, arrival = moved.departure(project), moved.arrival(project)
+    if departure and moved.is_arriving(Path(departure.to)):
+        message = f"the move to {departure.to} is not finished, and writes are stopped"
+        hint = f"complete it: haop -C {project.root} move {departure.to}"
+    elif departure:
+        message = f"this cluster has moved to {departure.to}"
+        hint = f"work there: haop -C {departure.to} status; to move back: haop move --back"
+    elif arrival:
+        message = f"this cluster is a copy of the one in {arrival.origin}"
+        hint = f"complete the move: haop -C {arrival.origin} move {project.root}; what it does: haop logs"
     else:
         return
     yield Unfinished(interrupted(message, hint), {"move", "copy"}, may_look=False)
 
 
-def _replacement(project: Project) -> Iterator[Unfinished]:
+def _unfinished_post_restore(project: Project) -> Iterator[Unfinished]:
     if not (record := replacement.read(project)):
         return
     if record.is_interrupted and locks.command(project):
@@ -136,7 +139,7 @@ def _replacement(project: Project) -> Iterator[Unfinished]:
         )
 
 
-def _operation(project: Project) -> Iterator[Unfinished]:
+def _unfinished_intent(project: Project) -> Iterator[Unfinished]:
     if not (record := intent.read(project)):
         return
     if intent.is_running(project, record):

@@ -39,7 +39,7 @@ def append(records: Path, values: Values) -> None:
 
 
 def _try_append(records: Path, line: bytes) -> bool:
-    """Whether the line is stored; False if two rotations have removed the file since it was opened."""
+    """Append a line, and return whether it is stored: two rotations may have removed the file since it was opened."""
     with EVENTS.path(records).open("a+b") as trail:
         size = trail.tell()
         is_truncated = size > 0 and os.pread(trail.fileno(), 1, size - 1) != b"\n"
@@ -55,22 +55,25 @@ def _try_append(records: Path, line: bytes) -> bool:
 
 
 def oldest_first(records: Path, since: datetime | None = None) -> Iterator[Values]:
-    """All events, or those since a time, the oldest first; lines that a crash truncated are skipped."""
+    """Yield the events, the oldest first, optionally only from the time `since`.
+
+    Lines that a crash truncated are skipped.
+    """
     with ExitStack() as stack:
-        for file in reversed(_opened(records, stack)):
+        for file in reversed(_open_files(records, stack)):
             file.seek(0 if since is None else files.start(file, lambda line: _is_older(line, since)) or 0)
-            yield from (each for line in file if (each := _parsed(line)) and (since is None or each["at"] >= since))
+            yield from (each for line in file if (each := _parse_line(line)) and (since is None or each["at"] >= since))
 
 
 def newest_first(records: Path) -> Iterator[Values]:
-    """All events, the newest first; read only as far as needed."""
+    """Yield all events, the newest first, reading only as far as needed."""
     with ExitStack() as stack:
-        for file in _opened(records, stack):
-            yield from (each for line in files.newest_first(file) if (each := _parsed(line)))
+        for file in _open_files(records, stack):
+            yield from (each for line in files.newest_first(file) if (each := _parse_line(line)))
 
 
-def _opened(records: Path, stack: ExitStack) -> list[IO[bytes]]:
-    """The files, the newest first; none twice, even if a rotation happens meanwhile."""
+def _open_files(records: Path, stack: ExitStack) -> list[IO[bytes]]:
+    """Open the audit trail's files, the newest first, and no file twice even if a rotation happens meanwhile."""
     found: dict[int, IO[bytes]] = {}
     for entry in (EVENTS, ROTATED_EVENTS, PERMANENT_EVENTS):
         with suppress(FileNotFoundError):
@@ -79,7 +82,7 @@ def _opened(records: Path, stack: ExitStack) -> list[IO[bytes]]:
     return [*found.values()]
 
 
-def _parsed(line: bytes) -> Values | None:
+def _parse_line(line: bytes) -> Values | None:
     try:
         values: Values = json.loads(line.rpartition(b"\0")[2])  # a power cut leaves NUL bytes before the next line
         return {**values, "at": datetime.fromisoformat(values["at"])}
@@ -88,38 +91,41 @@ def _parsed(line: bytes) -> Values | None:
 
 
 def _is_older(line: bytes, since: datetime) -> bool | None:
-    values = _parsed(line)
+    values = _parse_line(line)
     return None if values is None else bool(values["at"] < since)
 
 
 def _rotate(records: Path, descriptor: int) -> None:
-    """Safe to repeat after a crash: no line is kept twice."""
+    """Rotate the current file, after saving the permanent events of the previously rotated file.
+
+    Safe to repeat after a crash: no line is kept twice.
+    """
     fcntl.flock(descriptor, fcntl.LOCK_EX)  # released when the descriptor is closed
-    current, last, kept = EVENTS.path(records), ROTATED_EVENTS.path(records), PERMANENT_EVENTS.path(records)
+    current, rotated, permanent = EVENTS.path(records), ROTATED_EVENTS.path(records), PERMANENT_EVENTS.path(records)
     if not os.path.samestat(os.fstat(descriptor), current.stat()):
         return  # another haop has just done it
     with ExitStack() as stack:
-        source = stack.enter_context(last.open("rb")) if last.exists() else None
+        source = stack.enter_context(rotated.open("rb")) if rotated.exists() else None
         if source:
-            known = kept.read_bytes().splitlines(keepends=True) if kept.exists() else []
+            known = permanent.read_bytes().splitlines(keepends=True) if permanent.exists() else []
             old = set(known)
-            temporary = kept.with_name(f"{kept.name}.new")
+            temporary = permanent.with_name(f"{permanent.name}.new")
             with temporary.open("wb") as file:
                 file.writelines(known)
                 file.writelines(line for line in source if line not in old and _is_permanent(line))
                 file.flush()
                 os.fsync(file.fileno())
-            temporary.replace(kept)
+            temporary.replace(permanent)
             sync_folder(records)  # before the source of these lines is replaced
-        current.replace(last)
+        current.replace(rotated)
         sync_folder(records)
         if source:
-            with kept.open("ab") as file:  # lines that another haop wrote to the rotated file meanwhile
+            with permanent.open("ab") as file:  # lines that another haop wrote to the rotated file meanwhile
                 file.writelines(line for line in source if _is_permanent(line))
                 file.flush()
                 os.fsync(file.fileno())
 
 
 def _is_permanent(line: bytes) -> bool:
-    values = _parsed(line)
+    values = _parse_line(line)
     return values is not None and str(values.get("action", "")).removeprefix("guard ").partition(" ")[0] in KEPT

@@ -1,4 +1,4 @@
-"""The relation with a cluster on another machine: which of the two takes the writes, and how far the other is behind.
+"""The pairing with a cluster on another machine: which of the two takes the writes, and how far the other is behind.
 
 The role is a record, and not a key of `haop.toml`: a machine loses it without a command. The functions take the folder
 of the project's records, because the service `link` has nothing else.
@@ -7,7 +7,7 @@ Each machine records its `Stage` and a term, and `haop/follow/link.py` reports t
 records the higher term before anything takes writes.
 
     follower -> promoting -> source -+-> yielded (for a planned hand-over) --+-> follower
-                                     +-> superseded (by a higher term) ------+
+                                     +-> demoted (by a higher term) ---------+
 """
 
 from collections.abc import Callable
@@ -21,14 +21,13 @@ from haop.state.record import Deleted, Entry, Kind, Record
 from haop.system import state_file
 
 SILENT_SECONDS = 20.0
-BOOT_SECONDS = (
-    15  # for which a source waits for its follower before it starts; templates/node/follower.sh has twice that
-)
+# How long a source waits for its follower before it starts; templates/node/follower.sh has twice that.
+BOOT_SECONDS = 15
 PROMOTED_ALONE = "this machine was promoted without it"  # why commits may be lost, until the other one has counted them
 
 
 class Stage(StrEnum):
-    """What a cluster is to the other one."""
+    """The role of a cluster in a pairing."""
 
     SOURCE = "source"  # it takes the writes
     FOLLOWER = "follower"
@@ -47,7 +46,7 @@ class Stage(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Divergence:
-    """The WAL that only a superseded cluster has."""
+    """The WAL that only a demoted cluster has."""
 
     commits: int
     node: str = ""
@@ -70,7 +69,7 @@ class Divergence:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pairing:
-    """The lasting record."""
+    """The durable record of this machine's role and term, and of its peer."""
 
     stage: Stage
     peer: str  # the name of the other machine
@@ -87,7 +86,7 @@ class Pairing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Position:
-    """The primary of a source, or the node of a follower."""
+    """The WAL position of a source's primary, or of a follower's node."""
 
     system: str
     version: int
@@ -100,7 +99,7 @@ class Position:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What one machine tells the other."""
+    """The state that one machine of a pairing reports to its peer."""
 
     stage: Stage
     term: int
@@ -110,7 +109,7 @@ class Report:
     cloned: tuple[int, int] | None = None  # bytes that a source has sent of a base backup, and their estimated total
     configuration: str = ""  # a digest of its haop.toml and .env
     known_configuration: str = ""  # that of the other machine's, as it has received them
-    work: str | None = None  # see planned_work.py
+    work: str | None = None  # see haop/project/planned_work.py
     divergence: Divergence | None = None
     proved_at: float | None = None
     files: FilesReport | None = None  # of a follower that copies the application's files
@@ -119,7 +118,10 @@ class Report:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Contact:
-    """What the service `link` knows. Times are seconds since 1970, by this machine's clock."""
+    """The last reports of both machines and the follower's lag, as the service `link` knows them.
+
+    Times are seconds since 1970, by this machine's clock.
+    """
 
     at: float
     peer: str
@@ -138,7 +140,10 @@ class Contact:
         return self.at - self.seen_at > SILENT_SECONDS
 
     def files(self, now: float) -> FilesReport | None:
-        """The follower's last report, with the time that its clock shows when this machine's shows `now`."""
+        """Return the follower's last report of the file sync, or None.
+
+        The report's `at` is what the follower's clock shows when this machine's shows `now`.
+        """
         if self.own.files:
             return replace(self.own.files, at=now)
         theirs = self.theirs and self.theirs.files
@@ -147,7 +152,7 @@ class Contact:
         return None
 
     def files_age_seconds(self, now: float) -> float | None:
-        """None without a complete copy."""
+        """Return the age of the follower's last complete file sync; None if no sync was complete."""
         report = self.files(now)
         return report.state.age_seconds(report.at) if report else None
 
@@ -207,7 +212,7 @@ LINK_KEY = Entry(
 
 
 def read(records: Path) -> Pairing | None:
-    """The relation; None if there is none.
+    """Return the record of the pairing; None if the cluster is not paired.
 
     Raises:
         Damaged: the record cannot be read.
@@ -216,7 +221,10 @@ def read(records: Path) -> Pairing | None:
 
 
 def is_lost(records: Path) -> bool:
-    """Whether the record is missing although the relation has not ended: its end removes the folder, too."""
+    """Return whether the record of the pairing is missing although the pairing has not ended.
+
+    The end of a pairing removes the link's folder, too.
+    """
     return LINK_FOLDER.path(records).is_dir() and not PAIRING.exists(records)
 
 
@@ -227,21 +235,23 @@ def stage_of(records: Path) -> Stage | None:
 
 
 def follower_of(records: Path) -> str | None:
-    """The name of the machine that follows this cluster, for the plan of a command that replaces its data."""
+    """Return the name of the machine that follows this cluster, or None."""
     found = read(records)
     return found.peer if found and found.stage is Stage.SOURCE and not found.is_ended else None
 
 
-def write(records: Path, relation: Pairing) -> None:
+def write(records: Path, pairing: Pairing) -> None:
     state_file.make_folder(LINK_FOLDER.path(records), mode=0o700)
-    update(records, lambda _: relation, absent=relation)
+    update(records, lambda _: pairing, absent=pairing)
 
 
 def update(records: Path, change: Callable[[Pairing], Pairing], *, absent: Pairing | None = None) -> Pairing:
-    """Change the record, durably and in one step: commands, the guard and the link all do. Returns the result.
+    """Apply `change` to the record of the pairing, durably and under a lock, and return the result.
+
+    Commands, the guard and the link all change the record. If `absent` is given, it stands in for the stored record.
 
     Raises:
-        FileNotFoundError: there is no relation.
+        FileNotFoundError: there is no pairing.
     """
     with PAIRING.locked(records):
         if not (before := absent or read(records)):
@@ -252,7 +262,10 @@ def update(records: Path, change: Callable[[Pairing], Pairing], *, absent: Pairi
 
 
 def copy_to_mirror(records: Path) -> None:
-    """Pass what the link has recorded on to the mirror, which the link must not reach: it is open to the network."""
+    """Copy the record of the pairing to the state mirror on behalf of the link.
+
+    The link is open to the network, so it must not reach the mirror itself.
+    """
     if PAIRING.exists(records):
         mirror.copy_or_warn(PAIRING.path(records))
 

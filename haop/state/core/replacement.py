@@ -1,4 +1,4 @@
-"""The record that a command has replaced the cluster's data, and of the tasks that are left.
+"""The record that a command has replaced the cluster's data, and of the post-restore tasks that are left.
 
 `haop up` does them, so each such command ends the same way, also after an interruption. See
 `operations/post_restore.py`.
@@ -16,7 +16,7 @@ MOVE_BACK = "move --back"  # the only command that starts older data as they are
 
 
 class Task(StrEnum):
-    """In their order. Only a failure of the first one ends the command."""
+    """The post-restore tasks, in the order in which they run. Only a failure of the first one ends the command."""
 
     START = "start"  # today's passwords, the standbys, the guard, and the sidecars that serve clients
     DECLARATIONS = "declarations"
@@ -27,7 +27,7 @@ class Task(StrEnum):
 
     @property
     def consequence(self) -> str:
-        """What its failure means."""
+        """What a failure of this task means for the operator."""
         return {
             Task.DECLARATIONS: "roles, databases or extensions of haop.toml may be missing",
             Task.ARCHIVE: "no WAL is archived and no backup is taken",
@@ -39,18 +39,23 @@ class Task(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Failure:
+    """The error of a post-restore task."""
+
     message: str
     hint: str
 
     @property
     def remedy(self) -> str:
-        """The record has only the hint's text. It always asks for `haop up`, which tries the task again."""
+        """The stored hint, marked as asking for `haop up`, which tries the task again.
+
+        The record has only the hint's text.
+        """
         return Hint(self.hint, "up")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Replacement:
-    """Data that have taken the place of others."""
+    """The record of a command that has replaced the cluster's data, with the post-restore tasks that are left."""
 
     by: str  # the command
     tasks: tuple[Task, ...]  # that are left
@@ -82,7 +87,10 @@ REPLACEMENT = Record(
 def begin(
     project: Folders, by: str, *, are_older: bool = False, is_other_cluster: bool = False, statistics: bool = False
 ) -> None:
-    """Record the replacement, before any server starts on the data. What an earlier one has left stays to do."""
+    """Record that the command `by` replaces the data, before any server starts on them.
+
+    The tasks that an earlier replacement has left stay to be done.
+    """
     earlier = read(project) or Replacement(by=by, tasks=())
     is_other_cluster |= earlier.is_other_cluster and Task.BACKUP in earlier.tasks
     optional = {Task.STATISTICS: statistics or Task.STATISTICS in earlier.tasks, Task.BACKUP: is_other_cluster}
@@ -102,11 +110,11 @@ def read(project: Folders) -> Replacement | None:
 
 
 def pending(project: Folders) -> Replacement | None:
-    """The record, if a task is left."""
+    """Return the record of the replacement if a post-restore task is left, and otherwise None."""
     record = read(project)
     return record if record and record.tasks else None
 
 
 def write(project: Folders, record: Replacement | None) -> None:
-    """The file is removed once nothing is left to do or to report."""
+    """Write the record of the replacement, or remove it once nothing is left to do or to report."""
     REPLACEMENT.write(project, record if record and (record.tasks or record.subscriptions) else None)
