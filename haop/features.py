@@ -37,7 +37,7 @@ FEATURES = [
 
 
 def modules(name: str) -> list[ModuleType]:
-    """The module with that name of each feature that has one."""
+    """Import and return the submodule `name` of each feature that has one."""
     return [module for feature in FEATURES if (module := _module(f"{feature}.{name}"))]
 
 
@@ -47,7 +47,7 @@ def _module(name: str) -> ModuleType | None:
 
 
 def sidecar_kinds() -> list[type[Sidecar]]:
-    """All kinds of sidecars, whether `haop.toml` enables them or not."""
+    """Return all kinds of sidecars, whether `haop.toml` enables them or not."""
     return [kind for module in modules("config") for kind in module.SIDECARS]
 
 
@@ -56,5 +56,5 @@ def sidecar_names() -> frozenset[str]:
 
 
 def sidecars_with_data() -> frozenset[str]:
-    """The names of the sidecars that have a volume."""
+    """Return the names of the sidecars that have a volume."""
     return frozenset(kind.name for kind in sidecar_kinds() if kind.keeps_data)

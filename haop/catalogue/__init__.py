@@ -29,7 +29,7 @@ class AlertRule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Effect:
-    """The findings with this code; with `node`, only those of that node."""
+    """A selector of the findings with one code; with `node`, only of that node's findings."""
 
     code: str
     node: str | None = None
@@ -88,27 +88,31 @@ class Topic:
 
 @cache
 def of_status() -> Mapping[str, Entry]:
-    """The findings of `haop status`, by code."""
+    """Return the catalogue's entries for the findings of `haop status`, by code."""
     return _entries("status")
 
 
 @cache
 def of_doctor() -> Mapping[str, Entry]:
-    """The findings that only `haop doctor` prints, by code."""
+    """Return the catalogue's entries for the findings that only `haop doctor` prints, by code."""
     return _entries("doctor")
 
 
 def find(code: str) -> Entry | None:
-    """None for an unknown code, which the guard or the records of another version of haop may have."""
+    """Return the catalogue's entry for a finding's code, or None if the code is unknown.
+
+    The guard or the records of another version of haop may have unknown codes.
+    """
     return of_status().get(code) or of_doctor().get(code)
 
 
 def remarks(kind: Literal["refusals", "notes"]) -> Sequence[Remark]:
-    """The codes of `haop adopt`."""
+    """Return the catalogue's entries for the refusals or for the notes of `haop adopt`."""
     return [Remark(code=code, **values) for code, values in _read("adoption")[kind].items()]
 
 
 def topics() -> Sequence[Topic]:
+    """Return the sections of the reference that are about no finding."""
     return [Topic(**values) for values in _read("topics")["topics"]]
 
 

@@ -23,12 +23,15 @@ class Explanation:
     markdown: str
 
     def text(self, width: int) -> str:
-        """The explanation in lines of that width. A command stays on one line, so that it can be copied."""
+        """Return the explanation in lines of that width. A command stays on one line, so that it can be copied."""
         return "\n".join(_lines(self.markdown, self.page, width)).strip("\n")
 
 
 def explanations() -> list[Explanation]:
-    """Every explained code, in the order of the manual. `haop adopt` shares some codes with findings."""
+    """Return the explanation of every code, in the order of the manual.
+
+    `haop adopt` shares some codes with findings.
+    """
     return [
         *_findings(STATUS, catalogue.of_status()),
         *_findings(DOCTOR, catalogue.of_doctor()),
@@ -38,7 +41,7 @@ def explanations() -> list[Explanation]:
 
 
 def explain(typed: str) -> list[Explanation]:
-    """The explanations of a code, or of the findings of an alert.
+    """Return the explanations of a code, or of the findings of an alert.
 
     Case does not matter, and a space or an underscore counts as a hyphen.
 
@@ -99,7 +102,7 @@ def _remarks() -> Iterator[Explanation]:
 
 
 def note_text(note: catalogue.Remark) -> str:
-    """A note of `haop adopt` in one line."""
+    """Format a note of `haop adopt` as one line."""
     return ("14 and older: " if note.only == "dump" else "") + " ".join(note.meaning.split())
 
 
@@ -123,7 +126,7 @@ def _lines(markdown: str, page: str, width: int) -> Iterator[str]:
 
 
 def _plain(markdown: str, page: str) -> str:
-    """One line without emphasis, in which a link is the command or the file that has its target."""
+    """Convert Markdown to one plain line, in which a link becomes the command or the file that has its target."""
 
     def link(match: re.Match[str]) -> str:
         words, target = match.groups()

@@ -10,7 +10,7 @@ from haop.model.hint import commands_of
 
 
 def apply(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """The findings without those that another one hides, each with a hint that works in spite of the others."""
+    """Drop the findings that another finding hides, and give the rest hints that work in spite of the others."""
     found = list(findings)
     # An info hides nothing, so a healthy cluster does not have to read the catalogue.
     causes = [each for each in found if each.severity is not Severity.INFO]

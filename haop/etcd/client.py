@@ -38,9 +38,9 @@ class Health(Enum):
 
 
 def members(spec: ClusterSpec) -> list[Endpoint]:
-    """The client addresses of the members, in the order of haop.toml; empty for a cluster on one machine."""
-    places = spec.hosts
-    return [Endpoint(places.host(voter).address, places.etcd_port) for voter in places.voters] if places else []
+    """Return the client addresses of etcd's members, in the order of haop.toml; empty for a cluster on one machine."""
+    hosts = spec.hosts
+    return [Endpoint(hosts.host(voter).address, hosts.etcd_port) for voter in hosts.voters] if hosts else []
 
 
 def silent_last(members: Iterable[Endpoint]) -> list[Endpoint]:
@@ -77,19 +77,19 @@ def request(members: Sequence[Endpoint], tls: Path, path: str, document: Mapping
 
 
 def read(members: Sequence[Endpoint], tls: Path, key: str) -> dict[str, Any] | None:
-    """The JSON document with that key; None if there is none."""
+    """Return the JSON document with that key; None if there is none."""
     text = get(members, tls, key)
     return None if text is None else dict(json.loads(text))
 
 
 def get(members: Sequence[Endpoint], tls: Path, key: str) -> str | None:
-    """The value of a key; None if there is none."""
+    """Return the value of a key; None if there is none."""
     found = request(members, tls, "kv/range", {"key": encoded(key)}).get("kvs")
     return b64decode(found[0].get("value", "")).decode() if found else None
 
 
 def read_prefix(members: Sequence[Endpoint], tls: Path, prefix: str) -> dict[str, str]:
-    """The values of all keys under a prefix that ends in a slash, indexed by the rest of the key."""
+    """Return the values of all keys under a prefix that ends in a slash, indexed by the rest of the key."""
     found = request(members, tls, "kv/range", {"key": encoded(prefix), "range_end": encoded(f"{prefix[:-1]}0")})
     return {
         b64decode(each["key"]).decode().removeprefix(prefix): b64decode(each.get("value", "")).decode()
@@ -159,7 +159,7 @@ def append_journal(
 
 
 def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list[list[bytes]]:
-    """The values under each prefix. The read is serializable, so a member without quorum answers too.
+    """Return the values under each prefix. The read is serializable, so a member without quorum answers too.
 
     Raises:
         ConnectionFailed: no member answers.
@@ -173,7 +173,7 @@ def read_journal(members: Sequence[Endpoint], tls: Path, *prefixes: str) -> list
 
 
 def has_quorum(member: Endpoint, tls: Path, seconds: float = https.SECONDS) -> bool:
-    """Whether a member answers in time and has a leader, which implies quorum."""
+    """Return whether a member answers in time and has a leader, which implies quorum."""
     try:
         response = _ask(member, tls, "/health", seconds=seconds)
     except ConnectionFailed:
@@ -189,7 +189,7 @@ def health_of(endpoints: Sequence[Endpoint], tls: Path, seconds: Sequence[float]
 
 
 def raft_index(member: Endpoint, tls: Path) -> int:
-    """The Raft index of a member, with or without quorum; -1 if the member does not answer."""
+    """Return the Raft index of a member, with or without quorum; -1 if the member does not answer."""
     try:
         return int(request([member], tls, "maintenance/status", {})["raftIndex"])
     except ConnectionFailed:
@@ -197,7 +197,7 @@ def raft_index(member: Endpoint, tls: Path) -> int:
 
 
 def examine(member: Endpoint, tls: Path) -> EtcdMemberFacts:
-    """A member's version, and its mean WAL fsync time since it started.
+    """Return a member's version, and its mean WAL fsync time since it started.
 
     Raises:
         ConnectionFailed: the member does not answer.
@@ -284,7 +284,7 @@ def _maintenance_request(member: Endpoint, tls: Path, path: str, document: Mappi
 
 
 def _mean(metrics: str, name: str) -> float:
-    r"""The mean of a histogram; 0 if it is empty or missing.
+    r"""Return the mean of a histogram; 0 if it is empty or missing.
 
     >>> _mean("wait_sum 3\nwait_count 2", "wait")
     1.5

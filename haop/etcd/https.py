@@ -16,7 +16,7 @@ SECONDS = 3.0
 
 
 def port_of(node: NodeSpec) -> int:
-    """The port of Patroni's REST API."""
+    """Return the port of Patroni's REST API."""
     return node.port + REST_PORT_OFFSET
 
 

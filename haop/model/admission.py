@@ -29,7 +29,7 @@ Admitted: TypeAlias = Mapping[str, Entry]
 
 
 def configured_networks(hosts_spec: HostsSpec) -> tuple[str, ...]:
-    """The addresses that `haop.toml` admits, as `pg_hba.conf` writes them."""
+    """Return the addresses that `haop.toml` admits, as `pg_hba.conf` writes them."""
     if hosts_spec.allow is None:
         return ("all",)
     hosts = (host.address for host in hosts_spec.machines if is_address(host.address))
@@ -41,7 +41,7 @@ def configured_networks(hosts_spec: HostsSpec) -> tuple[str, ...]:
 def merged(
     lists: Iterable[Admitted], observed: Mapping[str, Collection[str]], hosts_spec: HostsSpec, mark: str
 ) -> Admitted:
-    """The newest entry of each operator, and of each host that `haop.toml` names.
+    """Merge allowlists, keeping the newest entry of each operator and of each host that `haop.toml` names.
 
     Args:
         lists: the copies that the nodes store.
@@ -68,7 +68,10 @@ def without_revoked(admitted: Admitted, mark: str) -> Admitted:
 
 
 def hba_lines(admitted: Admitted, hosts_spec: HostsSpec) -> list[str]:
-    """The lines for `pg_hba.conf`. Operators may replicate: `haop move` copies a cluster through their machine."""
+    """Return the lines of `pg_hba.conf` that admit the allowlist's networks.
+
+    Operators may replicate: `haop move` copies a cluster through their machine.
+    """
     if hosts_spec.allow is None:
         return []
     networks = {network for entry in admitted.values() for network in entry.networks} - {
@@ -82,7 +85,7 @@ def hba_lines(admitted: Admitted, hosts_spec: HostsSpec) -> list[str]:
 
 
 def apply_to_patroni_config(settings: str, admitted: Admitted, hosts_spec: HostsSpec) -> str:
-    """The text of a `patroni.yml`, with these entries in place of earlier ones."""
+    """Return the text of a `patroni.yml` with its allowlist replaced by `admitted`."""
     document = json.loads(settings)
     server = document["postgresql"]
     lines = [line for line in server["pg_hba"] if not line.endswith(_MARKER_COMMENT)] + hba_lines(admitted, hosts_spec)
@@ -92,11 +95,11 @@ def apply_to_patroni_config(settings: str, admitted: Admitted, hosts_spec: Hosts
 
 
 def parse(text: bytes | None) -> Admitted:
-    """Parse a node's `FILE`; empty if the file is missing."""
+    """Parse the JSON allowlist that a node stores; the text of a missing file gives an empty list."""
     found = json.loads(text or "{}")
     return {key: Entry(tuple(each["networks"]), each["mark"], each["version"]) for key, each in found.items()}
 
 
 def serialise(admitted: Admitted) -> str:
-    """The content of a node's `FILE`."""
+    """Return the allowlist as the JSON text that a node stores."""
     return json.dumps({key: asdict(entry) for key, entry in admitted.items()}, indent=1)

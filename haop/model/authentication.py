@@ -30,7 +30,9 @@ MAX_RESPONSE_BYTES = 2**14
 
 
 def verification_parameters(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
-    """The libpq parameters that authenticate the server; SCRAM proves that it knows the password without sending it.
+    """Return the libpq parameters that authenticate the server.
+
+    SCRAM proves that it knows the password without sending it.
 
     Args:
         ca: the certificate file of the servers' authority; None if they have no TLS.
@@ -47,7 +49,7 @@ def verification_parameters(ca: str | None, *, pooled: bool = False) -> Mapping[
 
 
 def verification_variables(ca: str | None, *, pooled: bool = False) -> Mapping[str, str]:
-    """The parameters that authenticate the server as environment variables, which an older libpq ignores.
+    """Return the environment variables with which libpq authenticates the server; an older libpq ignores them.
 
     >>> dict(verification_variables(None))
     {'PGREQUIREAUTH': 'scram-sha-256'}
@@ -59,7 +61,9 @@ def verification_variables(ca: str | None, *, pooled: bool = False) -> Mapping[s
 
 
 def passfile_line(endpoint: Endpoint, user: str, password: str) -> str:
-    r"""A passfile line for one role, one server and all databases. No wildcard host: no other server gets the password.
+    r"""Return a passfile line for one role, one server and all databases.
+
+    No wildcard host: no other server gets the password.
 
     >>> print(passfile_line(Endpoint("db1", 5432), "shop", "a:b\\c"))
     db1:5432:*:shop:a\:b\\c
@@ -68,7 +72,7 @@ def passfile_line(endpoint: Endpoint, user: str, password: str) -> str:
 
 
 def passfile_host_line(host: str, user: str, password: str) -> str:
-    """A passfile line for every port of a host."""
+    """Return a passfile line for every port of a host."""
     return f"{host}:*:*:{_escaped(user)}:{_escaped(password)}"
 
 
@@ -77,12 +81,12 @@ def _escaped(word: str) -> str:
 
 
 def admin_of(env: Mapping[str, str]) -> tuple[str, str]:
-    """The name and the password of the superuser that haop logs in as, from the keys of `.env`."""
+    """Return the name and the password of the superuser that haop logs in as, from the keys of `.env`."""
     return (ADMIN, env[ADMIN_KEY]) if env.get(ADMIN_KEY) else ("postgres", env["POSTGRES_PASSWORD"])
 
 
 def derived_password(superuser: str, role: str) -> str:
-    """The password of a role, made from the superuser's, so that no operator has to store it: 64 hexadecimal digits."""
+    """Derive a role's password, 64 hexadecimal digits, from the superuser's, so that no operator has to store it."""
     return hmac.digest(superuser.encode(), role.encode(), "sha256").hex()
 
 
@@ -109,7 +113,7 @@ class StartupResponse:
 
 
 def startup_message(user: str, database: str) -> bytes:
-    """The startup message of that user; it contains no secret."""
+    """Build PostgreSQL's startup message for a user and a database; it contains no secret."""
     parameters = b"".join(part.encode() + b"\0" for part in ("user", user, "database", database)) + b"\0"
     return struct.pack("!ii", len(parameters) + 8, _PROTOCOL) + parameters
 

@@ -27,7 +27,7 @@ class HbaRule:
 
 
 def hba_problems(rules: Sequence[HbaRule]) -> tuple[str, ...]:
-    """The lines that are weak, or that the server cannot read.
+    """Describe each line of `pg_hba.conf` that is weak, or that the server cannot read.
 
     >>> hba_problems([HbaRule(line=3, kind="host", databases=("all",), address="10.0.0.0", method="trust", error=None,
     ...                   text="host all all 10.0.0.0 255.0.0.0")])

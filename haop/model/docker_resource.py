@@ -1,4 +1,4 @@
-"""The things in Docker that a cluster consists of."""
+"""The Docker resources that a cluster consists of."""
 
 from collections.abc import Collection
 from enum import StrEnum
@@ -6,7 +6,10 @@ from typing import NamedTuple
 
 
 class Kind(StrEnum):
-    """Causes come first: Docker removes the others only after the containers that use them."""
+    """The kinds of Docker resources, with containers last.
+
+    Causes come first: Docker removes the other kinds only after the containers that use them.
+    """
 
     VOLUME = "volume"
     NETWORK = "network"
@@ -19,15 +22,15 @@ class DockerResource(NamedTuple):
     name: str  # as Docker lists it
 
 
-def describe(parts: Collection[DockerResource]) -> str:
-    """The parts, for a message.
+def describe(resources: Collection[DockerResource]) -> str:
+    """Return the names of Docker resources, grouped by kind, for a message.
 
     >>> describe([DockerResource(Kind.CONTAINER, "b"), DockerResource(Kind.CONTAINER, "a"), DockerResource(Kind.VOLUME,
     "data")]) 'the volume data and the containers a, b'
     """
     groups = []
     for kind in Kind:
-        names = sorted(part.name for part in parts if part.kind is kind)
+        names = sorted(resource.name for resource in resources if resource.kind is kind)
         if names:
             groups.append(f"the {kind}{'s' if len(names) > 1 else ''} {', '.join(names)}")
     return " and ".join(groups)

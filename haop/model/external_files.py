@@ -12,7 +12,10 @@ from haop.model.status import ClusterStatus, Reachable
 
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
-    """One finding for each path, however many nodes have it: every standby replays a CREATE TABLESPACE."""
+    """Yield a finding for each tablespace or path setting outside a node's folder or volume.
+
+    One finding for each path, however many nodes have it: every standby replays a CREATE TABLESPACE.
+    """
     users: dict[AbsolutePath, list[str]] = {}
     for node in status.reachable:
         for entry in _outside(spec, node):
@@ -22,7 +25,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _outside(spec: ClusterSpec, node: Reachable) -> Iterator[AbsolutePath]:
-    """The tablespaces and path settings of one node that are not in its own folder."""
+    """Yield the tablespaces and path settings of one node that are not in its own folder."""
     own = str(_own_folder(spec, node.server.data_directory))
     for entry in node.server.absolute_paths:
         if not any(map(PurePosixPath(entry.path or "/").is_relative_to, (own, *_managed_folders(spec, entry)))):
@@ -30,12 +33,15 @@ def _outside(spec: ClusterSpec, node: Reachable) -> Iterator[AbsolutePath]:
 
 
 def _managed_folders(spec: ClusterSpec, entry: AbsolutePath) -> tuple[str, ...]:
-    """The folders that haop's own settings use: on several hosts these are in a file, not on the command line."""
+    """Return the folders that haop's own path settings use.
+
+    On several hosts these settings are in a file, not on the command line.
+    """
     return ("/etc/haop", "/var/run/postgresql") if spec.hosts and entry.kind == "setting" else ()
 
 
 def _own_folder(spec: ClusterSpec, data_directory: str) -> PurePosixPath:
-    """The path that belongs to this node only: its volume, or its folder."""
+    """Return the path that belongs to this node only: its volume, or its folder."""
     if spec.deployment.in_containers:
         return PurePosixPath(spec.layout.mount)
     return PurePosixPath(data_directory).parent
@@ -68,7 +74,10 @@ def _setting(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) -> Fi
 
 
 def _tablespace(spec: ClusterSpec, nodes: Sequence[str], entry: AbsolutePath) -> Finding:
-    """The finding has the name of a node, so that it blocks a switchover."""
+    """Return the finding about a misplaced tablespace.
+
+    The finding has the name of a node, so that it blocks a switchover.
+    """
     names = ", ".join(nodes)
     if entry.path:
         message = f"tablespace {entry.name} of {names} is at {entry.path}, outside the node's own folder: {_risk(spec)}"

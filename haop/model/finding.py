@@ -5,7 +5,10 @@ from enum import StrEnum
 
 
 class Severity(StrEnum):
-    """Error: clients are affected, or would be by the next failure. Warning: less than configured. Info: no problem."""
+    """How serious a finding is.
+
+    Error: clients are affected, or would be by the next failure. Warning: less than configured. Info: no problem.
+    """
 
     ERROR = "error"
     WARNING = "warning"
@@ -37,7 +40,10 @@ class Gap:
 
 
 def not_examined(part: str, why: str) -> Finding:
-    """A part of the cluster could not be examined: its findings are missing, which does not mean that they are over."""
+    """Return the warning that a part of the cluster could not be examined.
+
+    That part's findings are missing, which does not mean that they are over.
+    """
     return Finding(
         code="not-examined",
         severity=Severity.WARNING,

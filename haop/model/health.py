@@ -47,7 +47,7 @@ SILENT_HOST = Hint(
 
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
-    """Every difference between the servers and `haop.toml`."""
+    """Return a finding for each difference between the observed servers and `haop.toml`."""
     findings = [
         *_fences(status),
         *_blocked(status),
@@ -65,7 +65,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
 
 
 def health(status: ClusterStatus, findings: tuple[Finding, ...], *, follows: bool = False) -> Health:
-    """The cluster's health, for the cluster line and the exit code."""
+    """Return the cluster's health, for the cluster line and the exit code."""
     if len(status.primaries) > 1 or (status.primaries and status.fence_broken):
         return Health.TWO_PRIMARIES
     if not (status.primaries or status.refusing_primary or follows):
@@ -132,7 +132,7 @@ def _primaries(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def missing_files(services: Mapping[str, ServiceState]) -> tuple[str, str] | None:
-    """The message and the hint for services whose files were moved or deleted; None if there are none."""
+    """Return the message and the hint for services whose files were moved or deleted; None if there are none."""
     names = [name for name, service in services.items() if service.files_missing]
     if not names:
         return None
@@ -192,7 +192,10 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
-    """Unless `haop down` succeeds, the guard may start a node during its rewrite. The cluster starts in any case."""
+    """Return the hint that enables data checksums on these nodes.
+
+    Unless `haop down` succeeds, the guard may start a node during its rewrite. The cluster starts in any case.
+    """
     steps = " && ".join(_enable_checksums(spec, spec.node(name)) for name in nodes)
     # An incremental backup would take the unchanged pages, without checksums, from an earlier one.
     backup = "; haop backup --full" if "backup" in spec.sidecars else ""
@@ -213,7 +216,7 @@ def _enable_checksums(spec: ClusterSpec, node: NodeSpec) -> str:
 
 
 def _removal_hint(spec: ClusterSpec) -> str:
-    """How to remove the data of the wrong node; a volume cannot be moved."""
+    """Return the hint that removes the data of the wrong node; a volume cannot be moved aside."""
     if spec.deployment.in_containers:
         return f"haop down; docker volume rm {spec.name}_NODE"
     return "stop it and move .haop/local/NODE/data away"
@@ -237,12 +240,18 @@ def _durability(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
 
 
 def sync_nodes(spec: ClusterSpec, primary: Server) -> frozenset[str]:
-    """The nodes that confirm commits. Any other receiver of WAL, whatever its name, cannot replace the primary."""
+    """Return the nodes that confirm commits.
+
+    Any other receiver of WAL, whatever its name, cannot replace the primary.
+    """
     return primary.sync_standbys & {node.name for node in spec.nodes}
 
 
 def commits_wait(spec: ClusterSpec, primary: Server) -> bool:
-    """Whether commits wait for a synchronous standby that is not there. Only on one machine is the archive one."""
+    """Return whether commits wait for a synchronous standby that is not there.
+
+    Only on one machine is the archive one.
+    """
     confirming = sync_nodes(spec, primary) if spec.hosts else primary.sync_standbys
     return bool(primary.synchronous_standby_names) and not confirming
 
@@ -283,7 +292,7 @@ def _tls(status: ClusterStatus) -> Iterator[Finding]:
 
 
 def _archiving(status: ClusterStatus) -> Iterator[Finding]:
-    """The finding names no node, so that a switchover stays possible."""
+    """Yield the findings about a primary's WAL archiving. They name no node, so that a switchover stays possible."""
     for node in status.primaries:
         archiving = node.server.archiving
         if archiving and (archiving.failing or archiving.waiting_seconds > ARCHIVING_SECONDS):
@@ -366,7 +375,7 @@ def _unreachable(node: Unreachable) -> Finding:
 
 
 def _remark(node: Unreachable) -> str:
-    """The runtime's remark about the node, unless the reason already contains it."""
+    """Return the runtime's remark about the node, unless the reason already contains it."""
     return f" ({node.service.remark})" if node.service.remark and node.service.remark not in node.reason else ""
 
 
@@ -468,7 +477,7 @@ def _slot(status: ClusterStatus, node: NodeSpec) -> Iterator[Finding]:
 def assess_containers(
     spec: ClusterSpec, status: ClusterStatus, sidecars: Mapping[str, ServiceState]
 ) -> tuple[Finding, ...]:
-    """Every difference between the containers and `haop.toml`."""
+    """Return a finding for each difference between the observed containers and `haop.toml`."""
     nodes = {node.name: node.service for node in status.nodes}
     return (
         *_memory({**nodes, **sidecars}, set(nodes)),
@@ -510,7 +519,10 @@ def _disconnected(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
 
 
 def _images(nodes: Mapping[str, ServiceState]) -> Iterator[Finding]:
-    """Another image may sort text differently, which breaks indexes silently."""
+    """Yield a finding if the nodes run different images.
+
+    Another image may sort text differently, which breaks indexes silently.
+    """
     images = {name: service.image for name, service in nodes.items() if service.image}
     if len(set(images.values())) > 1:
         names = ", ".join(f"{name} {short_image(image)}" for name, image in images.items())
@@ -530,7 +542,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
         if name in unmounted and (wal := spec.sidecars[name].wal):
             yield not_mounted(spec, name, str(wal.parent))
         elif name in unmounted and any(spec.sidecars[each].wal for each in unmounted):
-            continue  # the offsite copy needs the same folder
+            continue  # the offsite backup needs the same folder
         elif service.state is not State.RUNNING:
             state = State.STOPPED if service.state is State.ABSENT else service.state
             message = f"{name} is {state}" + (f": {service.remark}" if service.remark else "")
@@ -540,9 +552,9 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             hint: str = Hint(f"see why it stopped: {log}; start it: haop up", "up")
             if service.state is State.UNKNOWN:
                 hint = SILENT_HOST
-            elif guest := spec.sidecars[name].adopted_service:
-                start = f"in your folder, with any -f that you use: docker compose up --detach {guest}"
-                hint = Hint(f"{start}; if that fails: haop adopt {guest}", "adopt")
+            elif adopted_service := spec.sidecars[name].adopted_service:
+                start = f"in your folder, with any -f that you use: docker compose up --detach {adopted_service}"
+                hint = Hint(f"{start}; if that fails: haop adopt {adopted_service}", "adopt")
             hint = start_hint(service.problem, hint)
             yield Finding(code="addon-down", severity=Severity.WARNING, node=name, message=message, hint=hint)
         elif service.remark and not spec.sidecars[name].adopted_service:  # its health check is the application's own
@@ -556,6 +568,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
 
 
 def not_mounted(spec: ClusterSpec, name: str, folder: str) -> Finding:
+    """Return the warning that a sidecar is down because its folder is not mounted."""
     then = f"{name} then starts by itself" if spec.hosts or spec.guard.enabled else Hint("then: haop up", "up")
     return Finding(
         code="addon-down",
@@ -582,7 +595,7 @@ def _secrets(spec: ClusterSpec) -> Iterator[Finding]:
 
 
 def short_image(image: str) -> str:
-    """An image's name and the first characters of its digest.
+    """Return an image's name and the first characters of its digest.
 
     >>> short_image("postgres:17@sha256:0123456789abcdef")
     'postgres:17 0123456789ab'

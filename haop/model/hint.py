@@ -10,7 +10,7 @@ Released versions have stored these texts, and haop reads them again, so their w
 
 - "timeline N of the primary ends at LSN," in the mark of an unusable backup (`backup/repository.py`, offsite_copy.sh);
 - "a file differs" in the same mark (take.sh);
-- "--restart=" in `undo` of an adoption's record (`adoption/record.py`);
+- "--restart=" in `undo` of an adoption's record (`adoption/facts.py`);
 - "from PostgreSQL N" in the event `upgrade` (`adoption/undo.py`);
 - "HAProxy was killed" in the endpoint's log (`endpoint/findings.py`);
 - "those of before are in" in a node's log (`backup/restore.py`).
@@ -32,7 +32,9 @@ _PROJECT_COMMAND = re.compile(
 
 
 class Hint(str):
-    """The text, with the commands that it names. `includes` are the other hints that are part of the text.
+    """The text of a hint, with the haop commands that it names.
+
+    `includes` are the other hints that are part of the text.
 
     `+` keeps the commands. An f-string, JSON and a stored record have only the text.
 
@@ -56,11 +58,11 @@ class Hint(str):
 
 
 class OnlyUp(Hint):
-    """`haop up` is all that there is to do, so a command that includes it can take its place."""
+    """A hint that asks only for `haop up`, so that a command which includes `haop up` can replace it."""
 
 
 def only_up(purpose: str | None = None) -> str:
-    """The hint to run `haop up`, and nothing else.
+    """Return the hint to run `haop up`, and nothing else.
 
     >>> only_up(), only_up("start it")
     ('haop up', 'start it: haop up')
@@ -69,7 +71,9 @@ def only_up(purpose: str | None = None) -> str:
 
 
 def superuser_sql(*statements: str, node: str | None = None, database: str | None = None) -> str:
-    """The shell command for these statements; by default on the primary, in the application's database.
+    """Return the `haop psql` command that runs SQL statements as the superuser.
+
+    By default it runs on the primary, in the application's database.
 
     >>> print(superuser_sql("ANALYZE", "SELECT 'a'", node="db2", database="my shop"))
     haop psql --superuser db2 -d 'my shop' -c "ANALYZE" -c "SELECT 'a'"
@@ -88,12 +92,12 @@ def superuser_sql(*statements: str, node: str | None = None, database: str | Non
 
 
 def identifier(name: str) -> str:
-    """A name for the SQL of a hint; always quoted, because it may be a keyword."""
+    """Quote a name for the SQL of a hint; always, because the name may be a keyword."""
     return '"' + name.replace('"', '""') + '"'
 
 
 def for_each(statement: str, names: Iterable[str]) -> str:
-    """The statement for each of these names.
+    """Return an SQL statement repeated for each name, with the quoted name filled in.
 
     >>> print(for_each("DROP ROLE {0}", ["user", 'a"b']))
     DROP ROLE "user"; DROP ROLE "a""b"
@@ -102,14 +106,14 @@ def for_each(statement: str, names: Iterable[str]) -> str:
 
 
 def tablespace_removal(*names: str) -> str:
-    """The steps that empty and drop tablespaces."""
+    """Return the steps that empty and drop tablespaces."""
     kinds = ("TABLE", "INDEX", "MATERIALIZED VIEW")
     moves = "; ".join(f"ALTER {kind} ALL IN TABLESPACE {{0}} SET TABLESPACE pg_default" for kind in kinds)
     return f"in each database: {for_each(moves, names)}; then {for_each('DROP TABLESPACE {0}', names)}"
 
 
 def with_folder(hint: str, haop: str) -> str:
-    """The hint for an operator outside the project's folder; `haop` is the beginning of each command.
+    """Return the hint for an operator outside the project's folder; `haop` is the beginning of each command.
 
     >>> with_folder("haop keeps it; haop adopt again, or: haop down, haop adopt --undo", "haop -C a")
     'haop keeps it; haop adopt again, or: haop -C a down, haop -C a adopt --undo'
@@ -119,4 +123,5 @@ def with_folder(hint: str, haop: str) -> str:
 
 
 def commands_of(hint: str | None) -> frozenset[Command]:
+    """Return the haop commands that a hint asks for; none for a plain string."""
     return hint.commands if isinstance(hint, Hint) else frozenset()

@@ -19,6 +19,7 @@ class History:
 
     @classmethod
     def of(cls, server: Server) -> Self:
+        """Return the WAL history that a server has reported."""
         return cls(server.timeline, server.wal_end, server.forks)
 
     @property
@@ -27,7 +28,9 @@ class History:
         return self.forks[-1].at if self.forks else Lsn(0)
 
     def reached(self) -> "History":
-        """Without the timelines that begin after the end: a standby learns of a timeline before it has its WAL.
+        """Return this history without the timelines that begin after the end of its WAL.
+
+        A standby learns of a timeline before it has that timeline's WAL.
 
         >>> History(2, Lsn(5), (Fork(timeline=1, at=Lsn(9)),)).reached()
         History(timeline=1, end=Lsn(position=5), forks=())
@@ -37,7 +40,7 @@ class History:
         return History(self.forks[-1].timeline, self.end, self.forks[:-1]).reached()
 
     def is_unrelated(self, other: "History") -> bool:
-        """Whether neither timeline is in the history of the other; False if a history file is missing."""
+        """Return whether neither timeline is in the history of the other; False if a history file is missing."""
         older, newer = sorted((self, other), key=lambda history: history.timeline)
         if not newer.forks:
             return False
@@ -47,7 +50,7 @@ class History:
         return bool(older.forks) and older.forks != past
 
     def is_rival(self, other: "History") -> bool:
-        """Whether two promotions gave different timelines the same number: each may have the last writes."""
+        """Return whether two promotions gave different timelines the same number: each may have the last writes."""
         one, another = self.reached(), other.reached()
         return one.timeline == another.timeline and one.is_unrelated(another)
 
@@ -60,7 +63,7 @@ class History:
 
 
 def compare(one: History, other: History) -> int:
-    """Positive if the first is more advanced: by timeline, then by fork point, then by position.
+    """Compare two histories by timeline, fork point and position; positive if the first is more advanced.
 
     A later timeline wins although an earlier one may reach a higher position: that WAL was given up at the promotion.
 
@@ -75,6 +78,6 @@ def compare(one: History, other: History) -> int:
 
 
 def order(histories: Mapping[str, History]) -> list[str]:
-    """The names, the most advanced first. Equal ones keep their order."""
+    """Return the nodes' names, the most advanced WAL first. Equal nodes keep their order."""
     key = cmp_to_key(compare)
     return sorted(histories, key=lambda name: key(histories[name]), reverse=True)

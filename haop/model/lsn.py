@@ -31,7 +31,7 @@ class Lsn:
         return cls((int(match[1], 16) << 32) + int(match[2], 16))
 
     def segment(self, timeline: int, size: int) -> str:
-        """The name of the WAL segment that contains this position.
+        """Return the name of the WAL segment that contains this position.
 
         >>> Lsn.parse("1/2000028").segment(1, 2**24)
         '000000010000000100000002'

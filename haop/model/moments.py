@@ -55,7 +55,7 @@ _DATES = tuple(
 
 
 def parse_moment(text: str, now: datetime, *, ages: bool = False) -> datetime:
-    """A moment, in UTC.
+    """Parse a point in time as people or programs write it, and return it in UTC.
 
     >>> str(parse_moment("2026-01-31 12:00:00.123 CET", datetime.now(UTC)))
     '2026-01-31 11:00:00.123000+00:00'
@@ -78,7 +78,7 @@ def parse_moment(text: str, now: datetime, *, ages: bool = False) -> datetime:
 
 
 def format_moment(moment: datetime) -> str:
-    """A moment on this machine's clock, with the offset and the name of its zone."""
+    """Format a point in time in this machine's zone, with the zone's offset and name."""
     local = moment.astimezone()
     return f"{local.isoformat(' ')} ({local.tzname()})"
 
@@ -108,7 +108,7 @@ def _iso(text: str) -> datetime | None:
 
 
 def _from_parts(text: str, now: datetime) -> datetime:
-    """A day, a time of day and a zone, in any order; the day or the time may be missing."""
+    """Parse a day, a time of day and a zone, in any order; the day or the time may be missing."""
     rest = _WEEKDAY.sub("", text)
     if clock := _CLOCK.search(rest):
         before = re.sub(r"(?:(?<=\d)T|\bat |, )$", "", rest[: clock.start()], flags=_FLAGS)
@@ -134,7 +134,10 @@ def _from_parts(text: str, now: datetime) -> datetime:
 
 
 def _wall_time(day: re.Match[str] | None, of_day: time, now: datetime) -> datetime:
-    """What a clock shows. Without a day or a year it is the last such time, since the moments of haop are past."""
+    """Combine a day and a time of day into a time without a zone.
+
+    Without a day or a year it is the last such time, since the moments of haop are past.
+    """
     today, parts = now.date(), day.groupdict() if day else {}
     if not day or parts.get("word"):
         is_yesterday = parts["word"].lower() == "yesterday" if day else of_day > now.time()
@@ -176,7 +179,7 @@ def _zone(name: str, text: str) -> tzinfo:
 
 
 def _on_clock(wall: datetime, zone: tzinfo | None) -> datetime:
-    """The moment at which the clocks of a zone show that time; None: this machine's."""
+    """Return the moment at which the clocks of `zone` show the time `wall`; None is this machine's zone."""
     if wall.year not in _YEARS:
         raise OverflowError
     stamps = sorted({wall.replace(tzinfo=zone, fold=fold, microsecond=0).timestamp() for fold in (0, 1)})

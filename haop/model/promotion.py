@@ -65,7 +65,9 @@ class Verdict:
 
 
 def may_promote(record: Confirmations, name: str, copies: Mapping[str, Copy], accept: Accept) -> Verdict:
-    """Whether a node may become the primary. Every other primary must be fenced, or its lease must have ended.
+    """Return whether a node may become the primary.
+
+    Every other primary must be fenced, or its lease must have ended.
 
     Args:
         record: as it was when the last primary failed.
@@ -127,16 +129,19 @@ def _difference(name: str, own: History, other: str, theirs: History) -> str:
 
 
 def most_advanced(copies: Mapping[str, Copy]) -> list[str]:
-    """The names, the most advanced first."""
+    """Return the names of the WAL's holders, the most advanced first."""
     return order({name: copy.history for name, copy in copies.items()})
 
 
 def standby_copies(status: ClusterStatus) -> dict[str, Copy]:
-    """The WAL of the standbys that answer. Of equal ones, the first has the least left to replay."""
+    """Return what is known about the WAL of each standby that answers.
+
+    Of equal ones, the first has the least left to replay.
+    """
     standbys = sorted(status.standbys, key=lambda node: -node.server.lsn.position)
     return {node.name: Copy(History.of(node.server), exact=node.server.knows_wal_end) for node in standbys}
 
 
 def after_salvage(copies: Mapping[str, Copy], name: str, own: History, sources: frozenset[str]) -> dict[str, Copy]:
-    """The copies once a node has all WAL of these sources, and `own` in all."""
+    """Return `copies` as they are once the node `name` has all WAL of `sources`, and so the history `own`."""
     return {**copies, **dict.fromkeys(sources, Copy(own, eligible=False)), name: replace(copies[name], history=own)}

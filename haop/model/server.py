@@ -121,7 +121,7 @@ class Server:
 
 
 def version(number: int) -> str:
-    """PostgreSQL's version number as MAJOR.MINOR.
+    """Format PostgreSQL's version number as MAJOR.MINOR.
 
     >>> version(150018)
     '15.18'

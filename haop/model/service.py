@@ -64,7 +64,7 @@ class Service:
     aliases: tuple[str, ...] = ()  # more names on the applications' network
     is_adopted: bool = False  # another Compose project creates and removes its container
     on_host_network: bool = False  # on Compose: in its machine's network, and in none of the stack's
-    # It has Docker's socket, the machine's processes, the nodes' volumes and the cluster's home.
+    # It has Docker's socket, the machine's processes, the nodes' volumes and the cluster's state directory.
     supervises: bool = False
     is_internal: bool = False  # haop adds and removes it by itself: it is never an orphan
     volume: Volume | None = None
@@ -90,7 +90,7 @@ class Service:
         return bool(self.secrets) or self.runs_haop
 
     def is_based_on(self, image: str | None) -> bool:
-        """Whether it runs a script of haop in that image, or has an image that haop builds on it."""
+        """Return whether the service runs a script of haop in `image`, or has an image that haop builds on `image`."""
         return image is not None and image in {self.image if self.script else None, self.arguments.get("BASE")}
 
 
@@ -139,7 +139,7 @@ _BEFORE_A_START: Mapping[Problem | None, str] = {
 
 
 def start_hint(problem: Problem | None, hint: str) -> str:
-    """The hint that starts a service, preceded by what only the machine's administrator can do about its problem.
+    """Return the hint that starts a service, after any step that `problem` needs from the machine's administrator.
 
     >>> start_hint(Problem.RULES_REMOVED, "haop up"), start_hint(None, "haop up")
     ('restart Docker; then haop up', 'haop up')

@@ -96,7 +96,7 @@ class Restarts:
         return tuple(name for name, pending in self.settings.items() if pending)
 
     def of(self, name: str) -> tuple[Pending, ...]:
-        """The pending settings of one node."""
+        """Return the pending settings of one node."""
         return self.settings.get(name, ())
 
     @property
@@ -113,7 +113,9 @@ class Restarts:
         return bool(self.nodes or self.outdated)
 
     def primary_first(self, nodes: frozenset[str]) -> bool:
-        """Whether only lowered settings are pending: then the primary is restarted first, without a switchover.
+        """Return whether only lowered settings are pending.
+
+        Then the primary is restarted first, without a switchover.
 
         Otherwise the standbys are restarted first, then a switchover follows, so that no primary has higher limits than
         its standbys. A standby keeps the primary's higher value until the primary is lowered.
@@ -122,7 +124,7 @@ class Restarts:
         return bool(pending) and not nodes & set(self.outdated) and all(setting.lowered for setting in pending)
 
     def summary(self) -> tuple[str, ...]:
-        """A line for each pending change."""
+        """Return a line for each pending change."""
         changes = {str(setting): None for name in self.nodes for setting in self.settings[name]}
         lines = [f"{change} on {', '.join(self._nodes_with(change))}" for change in changes]
         return (*lines, *([f"created from an older stack/: {', '.join(self.outdated)}"] if self.outdated else []))
@@ -132,24 +134,29 @@ class Restarts:
 
 
 def session_settings(major: int) -> Mapping[str, str]:
-    """The settings of a session of any of haop's roles on a server of that major version."""
+    """Return the settings of a session of any of haop's roles on a server of that major version."""
     return {**_COMMON, **({"transaction_timeout": "0"} if nearest(major).transaction_timeout else {})}
 
 
 def superuser_settings(major: int) -> Mapping[str, str]:
-    """The settings of a superuser's session. A login event trigger may refuse sessions."""
+    """Return the settings of a superuser's session. A login event trigger may refuse sessions."""
     triggers = {"event_triggers": "off"} if nearest(major).login_triggers else {}
     return {**session_settings(major), **_SUPERUSER, **triggers}
 
 
 def restore_settings(major: int) -> Mapping[str, str]:
-    """The settings of a session that dumps or restores. It computes with those of the cluster and of the database."""
+    """Return the settings of a session that dumps or restores.
+
+    It computes with those of the cluster and of the database.
+    """
     settings = superuser_settings(major).items()
     return {name: value for name, value in settings if name.lower() not in {*OF_RESULTS, "client_encoding"}}
 
 
 def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> Mapping[str, str]:
-    """The settings of `haop psql`. The superuser must name the schema of other roles' objects, except `public` if set.
+    """Return the settings of `haop psql`.
+
+    The superuser must name the schema of other roles' objects, except `public` if set.
 
     pg_catalog is not listed: then it is searched first, and yet is not where CREATE TABLE puts a table. An application
     whose own role is a superuser is not another role.
@@ -160,7 +167,7 @@ def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> M
 
 
 def options(settings: Mapping[str, str]) -> str:
-    r"""Settings in the format of libpq's `options` and PGOPTIONS.
+    r"""Format settings for libpq's `options` and PGOPTIONS.
 
     >>> options({"default_transaction_isolation": "read committed", "default_tablespace": ""})
     '-c default_transaction_isolation=read\\ committed -c default_tablespace='
@@ -170,7 +177,9 @@ def options(settings: Mapping[str, str]) -> str:
 
 
 def quorum(names: Iterable[str]) -> str:
-    """The `synchronous_standby_names` that waits for any one of these standbys; with the archive, for all names.
+    """Return the `synchronous_standby_names` that waits for any one of these standbys.
+
+    With the archive, it waits for all names.
 
     >>> quorum(["db3", "db2"])
     'ANY 1 ("db2", "db3")'
@@ -185,7 +194,9 @@ def quorum(names: Iterable[str]) -> str:
 
 
 def eligible_sync_names(names: Collection[str], rank: Callable[[str], object] = str) -> frozenset[str]:
-    """The names that commits can wait for: PostgreSQL cannot wait for the archive and any one of several standbys.
+    """Return the names that commits can wait for.
+
+    PostgreSQL cannot wait for the archive and any one of several standbys.
 
     >>> sorted(eligible_sync_names({"db2", "db3"})), sorted(eligible_sync_names({"db2", "db3", "haop_archive"}))
     (['db2', 'db3'], ['db2', 'haop_archive'])

@@ -69,7 +69,10 @@ class Unreachable:
 
     @property
     def lacks_hba_rule(self) -> bool:
-        """By the server's words, since its SQLSTATE is also that of other refusals. Only hints depend on it."""
+        """Whether the server refused the connection for lack of a rule in `pg_hba.conf`.
+
+        This goes by the server's words, since other refusals have the same SQLSTATE. Only hints depend on it.
+        """
         return "pg_hba.conf" in self.reason
 
 
@@ -84,7 +87,7 @@ class ClusterStatus:
     at: datetime
 
     def node(self, name: str) -> NodeStatus:
-        """The node of that name; every node of the specification is included."""
+        """Return the node of that name; every node of the specification is included."""
         return next(node for node in self.nodes if node.name == name)
 
     @property
@@ -134,19 +137,19 @@ class ClusterStatus:
         return tuple(node for node in self.nodes if isinstance(node, Unreachable) and node.kind is NoAnswer.BLOCKED)
 
     def sender(self, name: str) -> Sender | None:
-        """The primary's row of `pg_stat_replication` for that node; None if it is not connected."""
+        """Return the primary's row of `pg_stat_replication` for that node; None if it is not connected."""
         if not self.primary:
             return None
         return next((s for s in self.primary.server.senders if s.application_name == name), None)
 
     def slot(self, name: str) -> Slot | None:
-        """The replication slot of that name on the primary."""
+        """Return the replication slot of that name on the primary."""
         if not self.primary:
             return None
         return next((s for s in self.primary.server.slots if s.name == name), None)
 
     def streams(self, name: str, *, from_elsewhere: bool = False) -> bool:
-        """Whether that standby is streaming from the primary: both ends report it, on the same timeline.
+        """Return whether that standby is streaming from the primary: both ends report it, on the same timeline.
 
         With `from_elsewhere` the primary is on another machine, and only the standby is asked.
         """
@@ -165,7 +168,9 @@ class ClusterStatus:
         )
 
     def lacks_wal(self, name: str) -> bool:
-        """Whether that standby asks for WAL that the primary has removed. Patroni recreates slots, which hides it.
+        """Return whether that standby asks for WAL that the primary has removed.
+
+        Patroni recreates slots, which hides it.
 
         A standby without a received position still replays the WAL that it has, and has not asked yet.
         """
@@ -176,7 +181,9 @@ class ClusterStatus:
         return node.server.wal_end < oldest and not (sender and sender.state == "streaming")
 
     def replay_hold(self, name: str) -> str | None:
-        """Why a standby does not connect yet: its replay is paused or delayed. None if that is not the reason.
+        """Return why a standby does not connect yet: its replay is paused or delayed.
+
+        None if that is not the reason.
 
         PostgreSQL starts a WAL receiver only once the standby has replayed all the WAL that it has.
         """
@@ -194,13 +201,13 @@ class ClusterStatus:
         return tuple(f"{name} is not streaming yet: {reason}" for name, reason in reasons if reason)
 
     def lag_bytes(self, node: Reachable) -> int | None:
-        """Bytes of WAL that the primary has written and that standby has not replayed."""
+        """Return the bytes of WAL that the primary has written and the standby has not replayed."""
         if self.primary is None or node.server.role is Role.PRIMARY:
             return None
         return max(0, self.primary.server.lsn - node.server.lsn)
 
     def lost_by_primary(self, node: Reachable) -> int:
-        """Bytes of WAL that the primary sent to a standby and has lost since, on the same timeline."""
+        """Return the bytes of WAL that the primary sent to a standby and has lost since, on the same timeline."""
         primary = self.primary
         if primary is None or node is primary or node.server.receiver == "streaming":
             return 0
@@ -208,14 +215,17 @@ class ClusterStatus:
         return max(0, ahead) if node.server.timeline == primary.server.timeline else 0
 
     def lacks(self, at: Lsn, timeline: int) -> bool:
-        """Whether the primary's history does not include that position of that timeline; see `history_includes`."""
+        """Return whether the primary's history does not include that position of that timeline.
+
+        See `history_includes`.
+        """
         if self.primary is None:
             return False
         server = self.primary.server
         return not history_includes(at, timeline, server.timeline, server.inserted or server.lsn, server.forks)
 
     def diverged(self, node: Reachable) -> str | None:
-        """Why that standby cannot follow the primary: their timelines diverged. None if they did not."""
+        """Describe how a standby's timeline has diverged from the primary's; None if it has not."""
         if not self.primary or node is self.primary or self.streams(node.name):
             return None
         primary = self.primary.server
@@ -236,12 +246,12 @@ class ClusterStatus:
 
 
 def have_unrelated_timelines(one: Server, other: Server) -> bool:
-    """Whether neither server's timeline is in the history of the other."""
+    """Return whether neither server's timeline is in the history of the other."""
     return History.of(one).is_unrelated(History.of(other))
 
 
 def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iterable[Fork]) -> bool:
-    """Whether the history of a primary includes a position of a timeline, or that cannot be decided.
+    """Return whether the history of a primary includes a position of a timeline, or that cannot be decided.
 
     On the primary's own timeline only positions are compared: lost WAL is noticed until the primary has written as far
     again.
@@ -270,7 +280,7 @@ def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iter
 
 
 def refusal(node: Unreachable) -> str:
-    """The message for a running server that refuses haop's connections."""
+    """Return the message for a running server that refuses haop's connections."""
     if node.kind is NoAnswer.BLOCKED:
         return blockage([node])
     role = " as primary" if node.has_primary_data else ""
@@ -278,14 +288,14 @@ def refusal(node: Unreachable) -> str:
 
 
 def blockage(nodes: Sequence[Unreachable]) -> str:
-    """The message for running servers whose published ports haop cannot reach."""
+    """Return the message for running servers whose published ports haop cannot reach."""
     names, ports = " and ".join(node.name for node in nodes), ", ".join(str(node.endpoint) for node in nodes)
     verb = "it is" if len(nodes) == 1 else "they are"
     return f"haop cannot see {names}: {verb} running, but not reachable at {ports}"
 
 
 def remedy(node: Unreachable) -> str:
-    """The hint for a server that refuses haop's connections; a failover never helps."""
+    """Return the hint for a server that refuses haop's connections; a failover never helps."""
     if node.kind is NoAnswer.BLOCKED and node.service.state is State.UNKNOWN:
         return "start Docker, which serves these ports: sudo systemctl start docker"
     if node.kind is NoAnswer.BLOCKED:
@@ -306,14 +316,17 @@ def remedy(node: Unreachable) -> str:
 
 
 def no_primary_error(status: ClusterStatus, message: str, hint: str) -> HaopError:
-    """The error of a command that needs one primary: a primary that refuses haop's connections is not absent."""
+    """Return the error of a command that needs one primary: a primary that refuses haop's connections is not absent."""
     if refusing := status.refusing_primary:
         return Degraded(refusal(refusing), hint=remedy(refusing))
     return NoPrimary(message, hint=hint)
 
 
 def put_back_error(node: str) -> Refused:
-    """Neither the files that an owner has put into a node's volume nor the cluster's data are overruled."""
+    """Return the refusal for a node whose data directory the owner has replaced.
+
+    Neither the files that an owner has put into a node's volume nor the cluster's data are overruled.
+    """
     return Refused(
         f"other files were put into the volume of {node}; they and the data of the other nodes are kept",
         hint=Hint(

@@ -12,7 +12,7 @@ _UNITS = ("B", "kB", "MB", "GB", "TB")
 
 
 def seconds(value: float | None) -> str:
-    """A duration with its unit.
+    """Format a duration in seconds, with its unit.
 
     >>> seconds(0.034), seconds(0), seconds(4.26), seconds(None)
     ('0.03 s', '0 s', '4.3 s', '–')
@@ -25,12 +25,12 @@ def seconds(value: float | None) -> str:
 
 
 def elapsed(then: datetime, now: datetime) -> str:
-    """The time between two moments, in the two largest units."""
+    """Format the time between two moments in its two largest units."""
     return elapsed_seconds((now - then).total_seconds())
 
 
 def elapsed_seconds(length: float) -> str:
-    """A long time in the two largest units.
+    """Format a number of seconds in its two largest units, from days to seconds.
 
     >>> elapsed_seconds(93900)
     '1 d 2 h'
@@ -44,7 +44,7 @@ def elapsed_seconds(length: float) -> str:
 
 
 def sparkline(counts: tuple[int, ...]) -> str:
-    """Counts as bars; an empty bucket is a dot, so that an outage is visible.
+    """Draw counts as bars; an empty bucket is a dot, so that an outage is visible.
 
     >>> sparkline((0, 1, 4, 8))
     '·▁▄█'
@@ -86,7 +86,7 @@ def _escape(match: re.Match[str]) -> str:
 
 
 def size(count: int | None) -> str:
-    """Bytes with a unit.
+    """Format a number of bytes with a fitting unit.
 
     >>> size(1536), size(12), size(None)
     ('1.5 kB', '12 B', '–')

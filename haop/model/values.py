@@ -50,7 +50,7 @@ CLOCK = re.compile(
 
 
 def parse_duration(text: str) -> float:
-    """A duration in seconds.
+    """Parse a duration, and return seconds.
 
     >>> parse_duration("250ms"), parse_duration("1h30m"), parse_duration("2 Days")
     (0.25, 5400.0, 172800.0)
@@ -72,12 +72,12 @@ def parse_duration(text: str) -> float:
 
 
 def is_duration(text: str) -> bool:
-    """Whether the text consists of numbers with units of time; it may still be ambiguous."""
+    """Return whether the text consists of numbers with units of time; it may still be ambiguous."""
     return bool(_amounts(text))
 
 
 def minutes_or_months(text: str) -> str | None:
-    """The number of a duration whose only unit is `m`; None for any other text.
+    """Return the number of a duration whose only unit is `m`; None for any other text.
 
     That unit is minutes, but for the age at which data is deleted, users often mean months.
 
@@ -89,7 +89,7 @@ def minutes_or_months(text: str) -> str | None:
 
 
 def parse_size(text: str) -> int:
-    """A size in bytes. As in PostgreSQL and Docker, each unit is 1024 of the one before.
+    """Parse a size, and return bytes. As in PostgreSQL and Docker, each unit is 1024 of the one before.
 
     >>> parse_size("10MB"), parse_size("1.5 kb")
     (10485760, 1536)
@@ -104,7 +104,7 @@ def parse_size(text: str) -> int:
 
 
 def parse_time_of_day(text: str) -> time:
-    """A time of day, without a zone.
+    """Parse a time of day without a zone, such as 03:00 or 3pm.
 
     >>> str(parse_time_of_day("3:00")), str(parse_time_of_day("2:30 pm"))
     ('03:00:00', '14:30:00')
@@ -122,7 +122,7 @@ def parse_time_of_day(text: str) -> time:
 
 
 def _amounts(text: str) -> list[tuple[str, str]]:
-    """The numbers and units of a duration; none if the text is something else."""
+    """Return the numbers and units of a duration; none if the text is something else."""
     text, at, amounts = " ".join(text.split()), 0, []
     while at < len(text):
         if not (match := _AMOUNT.match(text, at)) or match[2].lower() not in _SECONDS:
@@ -133,7 +133,7 @@ def _amounts(text: str) -> list[tuple[str, str]]:
 
 
 def _cause(text: str) -> str:
-    """The end of a message, if the text is nearly a number with a unit."""
+    """Return an error message's suffix that explains the mistake, if the text is nearly a number with a unit."""
     if _COMMA.search(text):
         return "; a comma can mark decimals or thousands: write 1.5 or 1500"
     return f"; {match[1]} has no unit" if (match := _UNITLESS.fullmatch(text.strip())) else ""

@@ -141,7 +141,9 @@ class UnknownFormat(Refused):
 
 
 def nearest(major: int) -> Version:
-    """The row for a server that need not be haop's, such as one to adopt. Never take a binary format from it.
+    """Return the properties of the supported major version that is nearest to `major`.
+
+    This is for a server that need not be haop's, such as one to adopt. Never take a binary format from it.
 
     >>> [nearest(major).major for major in (12, 17)]
     [15, 17]

@@ -48,7 +48,9 @@ def wrap(text: str, width: int, *, hang: int = 2) -> str:
 
 
 def pieces(line: str, width: int, *, hang: int = 2) -> list[Piece]:
-    """The rows of one line. A word or a command that is wider than the screen has a row of its own, and stays whole.
+    """Split one line into the rows of a screen of this width.
+
+    A word or a command that is wider than the screen has a row of its own, and stays whole.
 
     Further rows begin below the text that follows a label or a column; without one, `hang` columns further in.
     """
@@ -68,7 +70,7 @@ def pieces(line: str, width: int, *, hang: int = 2) -> list[Piece]:
 
 
 def unbreakable(line: str) -> Iterator[tuple[int, int]]:
-    """The start and the end of each word, command, connection string, `key = value`, and number with its unit.
+    """Yield the start and end of each word, command, connection string, `key = value`, and number with its unit.
 
     >>> line = "wait 5 s, or run haop psql -c 'TABLE a, b' there"
     >>> [line[start:end] for start, end in unbreakable(line)]
@@ -95,7 +97,7 @@ def unbreakable(line: str) -> Iterator[tuple[int, int]]:
 
 
 def columns(text: str) -> int:
-    """The width of a text on the screen.
+    """Return the width of a text on the screen.
 
     >>> columns("niño"), columns("注文")
     (4, 4)
@@ -106,7 +108,7 @@ def columns(text: str) -> int:
 
 
 def _continues(previous: str, word: str, *, is_sql: bool) -> bool:
-    """Whether a word belongs to the same command as the word before it."""
+    """Return whether a word belongs to the same command as the word before it."""
     is_prose = previous not in {"=", "-d"} and bool(_PROSE.fullmatch(word.rstrip(".,;:)")))
     if is_sql:
         if previous.endswith(";"):
@@ -120,7 +122,7 @@ def _ends_sentence(word: str) -> bool:
 
 
 def _end_of_quotes(line: str, start: int, end: int) -> int:
-    """The position after the last quotation or argument list that opens between `start` and `end`."""
+    """Return the position after the last quotation or argument list that opens between `start` and `end`."""
     closed = position = start
     while position < end:
         if line[position] in "\"'`(" and (quoted := _QUOTED.match(line, position)):

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from haop.errors import BadConfiguration, Refused
-from haop.model import settings as session
+from haop.model import settings
 from haop.model.config.table import nearest
 from haop.model.hint import Hint
 from haop.postgres.connection import Login, Sessions
@@ -33,14 +33,14 @@ class Accounts:
             user=self._secrets.admin_user,
             password=self._secrets.admin_password,
             ca=self._authority if self._authority.exists() else None,
-            session=session.superuser_settings(self._spec.postgres),
+            session=settings.superuser_settings(self._spec.postgres),
         )
 
     @property
     def reader(self) -> Login:
         """The read-only role for table contents: functions of the tables' owners run with only its privileges."""
-        settings = session.session_settings(self._spec.postgres)
-        return replace(self.admin, user=READER, password=self._secrets.reader_password, session=settings)
+        session = settings.session_settings(self._spec.postgres)
+        return replace(self.admin, user=READER, password=self._secrets.reader_password, session=session)
 
     @property
     def own_roles(self) -> tuple[str, ...]:
@@ -58,7 +58,7 @@ class Accounts:
         )
 
     def declared(self, database: str, role: str) -> Login:
-        """A role of `haop.toml`, as its application connects to a database.
+        """Return the login with which the application connects to a database as a role of `haop.toml`.
 
         Raises:
             Refused: the role is not declared, or has no password.
@@ -74,7 +74,9 @@ class Accounts:
             raise Refused(f"{CONFIG} has no role {role!r}{nearest(role, known)}", hint=hint)
 
     def passwords(self, roles: Collection[str]) -> dict[str, str]:
-        """The passwords of declared roles. They are checked only here, so that a missing one cannot hinder a failover.
+        """Return the passwords of declared roles.
+
+        They are checked only here, so that a missing one cannot hinder a failover.
 
         Raises:
             BadConfiguration: names each key that `.env` lacks.

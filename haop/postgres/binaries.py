@@ -36,7 +36,9 @@ class Installation:
 
 
 def installations(bindir: str | None = None, run_as: RunAs | None = None) -> Iterator[Installation]:
-    """The installations on this machine, the preferred first: a configured folder, or the system's and then wheels.
+    """Yield the PostgreSQL installations on this machine, the preferred first.
+
+    These are a configured folder, or else the system's installations and then wheels.
 
     Args:
         bindir: the configured folder.
@@ -63,7 +65,7 @@ def installations(bindir: str | None = None, run_as: RunAs | None = None) -> Ite
 
 
 def installation(major: int, bindir: str | None = None, run_as: RunAs | None = None) -> Installation:
-    """The preferred installation of a major version.
+    """Return the preferred installation of a major version.
 
     Raises:
         Refused: that version is not installed; the message lists the installed ones.
@@ -80,7 +82,7 @@ def installation(major: int, bindir: str | None = None, run_as: RunAs | None = N
 
 
 def has_tls(found: Installation) -> bool:
-    """Whether this build of PostgreSQL supports TLS: else `ssl_library` is empty."""
+    """Return whether this build of PostgreSQL supports TLS: else `ssl_library` is empty."""
     argv = (str(found.bindir / "postgres"), "-C", "ssl_library", "-c", "config_file=/dev/null", "-D", "/")
     return bool(run(argv, run_as=found.run_as, cwd=Path("/")).stdout.strip())
 

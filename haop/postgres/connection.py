@@ -53,7 +53,7 @@ class Unanswered(ConnectionFailed):
 
 
 def probe_startup(endpoint: Endpoint, user: str, database: str) -> StartupResponse | None:
-    """The server's response to a startup message; None if no server listens or responds in time."""
+    """Return the server's response to a startup message; None if no server listens or responds in time."""
     with suppress(OSError), socket.create_connection((endpoint.host, endpoint.port), timeout=CONNECT_SECONDS) as sock:
         sock.sendall(startup_message(user, database))
         return parse_startup_response(sock.recv(MAX_RESPONSE_BYTES))
@@ -61,14 +61,14 @@ def probe_startup(endpoint: Endpoint, user: str, database: str) -> StartupRespon
 
 
 def connection_failure(error: psycopg.Error, response: StartupResponse | None) -> Unanswered:
-    """The failure of a connection attempt, from the driver's error and the server's first response."""
+    """Classify a failed connection attempt by the driver's error and the server's first response."""
     if response is None:
         return Unanswered(NoAnswer.REFUSED, reason(error))
     return Unanswered(response.kind, reason(error, response.code), response.code)
 
 
 def statement_failure(error: psycopg.Error) -> Unanswered:
-    """The failure of a statement on an open connection."""
+    """Classify the driver's error of a statement on an open connection."""
     why, code = reason(error), error.sqlstate
     if code is None:
         return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why, had_session=True)
@@ -83,7 +83,7 @@ def classify_sqlstate(code: str | None) -> NoAnswer:
 
 
 def reason(error: psycopg.Error, code: str | None = None) -> str:
-    r"""The driver's error in one line for an operator. Only for display: do not parse it.
+    r"""Return the driver's error in one line for an operator. Only for display: do not parse it.
 
     >>> reason(psycopg.OperationalError("connection failed: connection refused\n\tIs the server running?"))
     'connection refused'
@@ -126,7 +126,7 @@ class Login:
     certificate: Path | None = None  # in place of the password; its key is beside it
 
     def parameters(self) -> dict[str, Any]:
-        """The libpq parameters, without host and port."""
+        """Return the libpq parameters, without host and port."""
         verification = authentication.verification_parameters(str(self.ca) if self.ca else None, pooled=self.pooled)
         if self.certificate:
             own = {"sslcert": str(self.certificate), "sslkey": str(self.certificate.with_suffix(".key"))}
@@ -163,7 +163,7 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
             raise
 
     def accept_any_bytes(self) -> None:
-        """In a database with the encoding SQL_ASCII, read texts that are not UTF-8, too: with surrogate escapes."""
+        """Make the connection read text that is not UTF-8, with surrogate escapes, if the database is SQL_ASCII."""
         if self.info.parameter_status("server_encoding") == "SQL_ASCII":
             self.execute("SET client_encoding = 'SQL_ASCII'")
             for name in ("text", "name", "varchar", '"char"'):
@@ -243,7 +243,7 @@ def opened(
 def connected(
     endpoint: Endpoint, login: Login, *, answer_seconds: float = ANSWER_SECONDS
 ) -> Iterator[BoundedConnection]:
-    """A connection for a few statements; the driver's errors become `Unanswered` with the reason in one line.
+    """Open a connection for a few statements; the driver's errors become `Unanswered` with a one-line reason.
 
     Raises:
         Unanswered: the server refused, closed the connection, did not answer in time, or answered with an error.
@@ -286,7 +286,10 @@ class Sessions:
     def connected(
         self, endpoint: Endpoint, login: Login, *, answer_seconds: float = ANSWER_SECONDS
     ) -> Iterator[BoundedConnection]:
-        """Like `connection.connected`, always with the same login. After an error a session is not used again."""
+        """Yield an idle or a new session; the driver's errors become `Unanswered`.
+
+        The login must always be the same. After an error a session is not used again.
+        """
         with ExitStack() as closing:
             session = self._take(endpoint) or opened(endpoint, login)
             closing.callback(session.close)
@@ -303,7 +306,7 @@ class Sessions:
     def borrowed(
         self, endpoint: Endpoint, login: Login, *, answer_seconds: float = ANSWER_SECONDS
     ) -> Iterator[BoundedConnection]:
-        """Like `connected`, for a caller that changes the session's settings: they are reset afterwards."""
+        """Yield an idle or a new session whose settings the caller may change; they are reset afterwards."""
         with self.connected(endpoint, login, answer_seconds=answer_seconds) as session:
             yield session
             try:
@@ -366,7 +369,7 @@ def _if_open(session: BoundedConnection) -> BoundedConnection | None:
 
 @cache
 def query(name: str) -> LiteralString:
-    """The text of `haop/postgres/sql/NAME.sql`; of "FEATURE/NAME", that of `haop/FEATURE/sql/NAME.sql`."""
+    """Return the text of `haop/postgres/sql/NAME.sql`; of "FEATURE/NAME", that of `haop/FEATURE/sql/NAME.sql`."""
     folder, _, file = name.rpartition("/")
     # The file ships with the package, so its text is as trusted as a literal in this module.
     return (Path(__file__).parents[1] / (folder or "postgres") / "sql" / f"{file}.sql").read_text(encoding="utf-8")

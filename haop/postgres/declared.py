@@ -12,7 +12,7 @@ EXTENSION_PATH = "public"
 
 
 def roles(connection: BoundedConnection) -> dict[str, bool]:
-    """Each role, and whether it is a superuser or can become one with SET ROLE."""
+    """Return each role's name, and whether the role is a superuser or can become one with SET ROLE."""
     found = connection.execute(
         "SELECT rolname, EXISTS (SELECT FROM pg_roles WHERE rolsuper AND pg_has_role(member.oid, oid, 'MEMBER'))"
         " FROM pg_roles AS member"
@@ -21,7 +21,7 @@ def roles(connection: BoundedConnection) -> dict[str, bool]:
 
 
 def owners(connection: BoundedConnection) -> dict[str, str]:
-    """Each database, and its owner."""
+    """Return the owner of each database."""
     return dict(connection.execute("SELECT datname, pg_get_userbyid(datdba) FROM pg_database").fetchall())
 
 
@@ -30,24 +30,26 @@ def available_extensions(connection: BoundedConnection) -> list[str]:
 
 
 def preloaded(connection: BoundedConnection) -> str:
-    """The value of shared_preload_libraries with which the server has started."""
+    """Return the value of shared_preload_libraries with which the server has started."""
     row = connection.execute("SHOW shared_preload_libraries").fetchone()
     return str(row[0]) if row else ""
 
 
 def missing_extensions(connection: BoundedConnection, names: Collection[str]) -> list[str]:
-    """Those that the connection's database does not have."""
+    """Return the extensions among `names` that the connection's database does not have."""
     present = {name for (name,) in connection.execute("SELECT extname FROM pg_extension")}
     return [name for name in names if name not in present]
 
 
 def create_role(connection: BoundedConnection, name: str) -> None:
-    """A role that has no rights, and no password yet."""
+    """Create a login role that has no rights, and no password yet."""
     connection.execute(sql.SQL("CREATE ROLE {} LOGIN").format(sql.Identifier(name)))
 
 
 def create_extension(connection: BoundedConnection, name: str, default_path: str) -> None:
-    """With the extensions that it requires. With CASCADE, a schema that the extension prescribes wins.
+    """Create an extension and the extensions that it requires, if they are missing.
+
+    With CASCADE, a schema that the extension prescribes wins.
 
     Args:
         connection: it has begun with `EXTENSION_PATH`.

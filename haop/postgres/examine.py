@@ -53,7 +53,7 @@ def server(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
 
 
 def differing_collations(connection: BoundedConnection) -> set[str]:
-    """The databases and collations whose collation version differs from the one that built the indexes."""
+    """Return the databases and collations whose collation version differs from the one that built the indexes."""
     return {row[0] for row in connection.execute(query("collations"))}
 
 
@@ -68,6 +68,6 @@ def _application(endpoint: Endpoint, login: Login) -> tuple[set[str], dict[str, 
 
 
 def hba_rules(connection: BoundedConnection) -> tuple[HbaRule, ...]:
-    """The rules of `pg_hba.conf`, in order. Raises the driver's errors."""
+    """Return the rules of `pg_hba.conf`, in order. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
         return tuple(HbaRule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))

@@ -50,7 +50,7 @@ _REORDER_WINDOW = 64
 
 
 def parse(lines: Iterable[str], node: str, after: LogLine | None = None) -> Iterator[LogLine]:
-    r"""The entries of a node's log; continuation lines are joined to the message with newlines.
+    r"""Parse a node's log into entries; continuation lines are joined to the message with newlines.
 
     Lines before the first entry belong to the entry `after`. Without one (output of a program that writes no prefix)
     they become an entry with the time of the next one, or of the epoch if there is no next one.
@@ -91,7 +91,7 @@ def _joined(entry: LogLine, more: list[str]) -> LogLine:
 
 
 def newest_first(lines: Iterable[str], node: str) -> Iterator[LogLine]:
-    """Like `parse`, for lines with the newest first; yields the newest entry first."""
+    """Parse log lines that come in reverse order, and yield the newest entry first."""
     waiting: list[str] = []
     for line in lines:
         waiting.append(line)
@@ -120,20 +120,23 @@ def merged(logs: Iterable[Iterable[LogLine]], since: datetime | None) -> Iterato
 
 
 def older_than(since: datetime) -> Callable[[bytes], bool | None]:
-    """A predicate: whether the entry of a line is older; None if no entry starts on that line."""
+    """Return a predicate for whether a line's entry is older than `since`; it gives None if no entry starts there."""
     floor = since.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3].encode()
     return lambda line: match[1] < floor if (match := _BEGIN.match(line)) else None
 
 
 def rejected_settings(output: str, file: str) -> SettingsRejected:
-    """The error for what `postgres -C` has printed about a temporary copy of the settings; it prints no SQLSTATE."""
+    """Return the error for what `postgres -C` has printed about a temporary copy of the settings.
+
+    It prints no SQLSTATE.
+    """
     reason = startup_errors(output).replace(file, "stack/postgresql.conf")
     unknown = re.search(r'unrecognized configuration parameter "(\w+)"', reason)
     return SettingsRejected(reason, unknown_parameter=unknown[1] if unknown else None)
 
 
 def startup_errors(output: str) -> str:
-    """The errors of a server that did not start, joined by " / ", without timestamps and routine messages.
+    """Return the errors of a server that did not start, joined by " / ", without timestamps and routine messages.
 
     >>> startup_errors("08:00 [7] LOG:  skipping missing configuration file / 08:00 [7] FATAL:  too small")
     'too small'

@@ -15,7 +15,9 @@ from haop.postgres.settings import endpoint_in
 
 
 def require_node(connection: BoundedConnection, spec: ClusterSpec, name: str) -> None:
-    """After a power cut Docker may forward the port of a stopped node to the node that has got its address.
+    """Raise `Unanswered` if the connection has reached another node of the cluster than `name`.
+
+    After a power cut Docker may forward the port of a stopped node to the node that has got its address.
 
     Raises:
         Unanswered: the session is on another node of the cluster. Also the driver's errors.
@@ -51,13 +53,13 @@ def server_state(connection: BoundedConnection) -> Server:
 
 
 def senders(connection: BoundedConnection) -> tuple[Sender, ...]:
-    """The rows of `pg_stat_replication`."""
+    """Return the rows of `pg_stat_replication`."""
     with connection.cursor(row_factory=dict_row) as cursor:
         return _senders(cursor)
 
 
 def forks(history: str) -> tuple[Fork, ...]:
-    r"""The end of each earlier timeline, from the text of a history file (`pg_wal/0000000N.history`).
+    r"""Parse a timeline history file (`pg_wal/0000000N.history`) into the end of each earlier timeline.
 
     >>> forks("1\t0/3000148\tno recovery target specified\n")
     (Fork(timeline=1, at=Lsn(position=50331976)),)
@@ -82,7 +84,10 @@ def _senders(cursor: Cursor[dict[str, Any]]) -> tuple[Sender, ...]:
 
 
 def role(connection: BoundedConnection) -> tuple[Role, int]:
-    """Only the role and the timeline, as a cheap query. A standby's timeline is its WAL receiver's; 0 without one."""
+    """Return a server's role and timeline, with a cheap query.
+
+    A standby's timeline is its WAL receiver's; 0 without one.
+    """
     row = connection.execute(query("role")).fetchone()
     assert row is not None
     return Role(row[0]), int(row[1])

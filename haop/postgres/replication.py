@@ -48,7 +48,7 @@ def promote(connection: BoundedConnection) -> None:
 
 
 def in_recovery(connection: BoundedConnection) -> bool:
-    """Whether the server is still a standby."""
+    """Return whether the server is still a standby."""
     row = connection.execute("SELECT pg_is_in_recovery()").fetchone()
     return bool(row and row[0])
 
@@ -117,19 +117,19 @@ def reset_replication_settings(connection: BoundedConnection) -> None:
 
 
 def upstream(connection: BoundedConnection) -> str:
-    """A standby's `primary_conninfo`; the password is in the file that it names."""
+    """Return a standby's `primary_conninfo`; the password is in the file that it names."""
     row = connection.execute("SHOW primary_conninfo").fetchone()
     return str(row[0]) if row else ""
 
 
 def base_backup(connection: BoundedConnection, node: str) -> tuple[int, int] | None:
-    """The progress of a node's base backup: bytes streamed and estimated total; None if there is no backup."""
+    """Return the progress of a node's base backup: bytes streamed and estimated total; None if there is no backup."""
     row = connection.execute(query("base_backup"), [node]).fetchone()
     return (int(row[0]), int(row[1])) if row else None
 
 
 def base_backup_awaits_checkpoint(connection: BoundedConnection) -> bool:
-    """Whether a base backup has not begun yet, because the server writes its checkpoint."""
+    """Return whether a base backup has not begun yet, because the server writes its checkpoint."""
     statement = "SELECT FROM pg_stat_progress_basebackup WHERE phase = 'waiting for checkpoint to finish'"
     return connection.execute(statement).rowcount > 0
 
@@ -154,20 +154,20 @@ def restore_point(connection: BoundedConnection, name: str) -> Lsn:
 
 
 def flushed(connection: BoundedConnection) -> Lsn:
-    """The flush position of a primary; it is after everything that this connection has committed."""
+    """Return the flush position of a primary; it is after everything that this connection has committed."""
     row = connection.execute("SELECT pg_current_wal_flush_lsn()::text").fetchone()
     assert row is not None
     return Lsn.parse(row[0])
 
 
 def replayed(connection: BoundedConnection, lsn: Lsn) -> bool:
-    """Whether a standby has replayed everything up to that position."""
+    """Return whether a standby has replayed everything up to that position."""
     row = connection.execute("SELECT pg_last_wal_replay_lsn() >= %s::pg_lsn", [str(lsn)]).fetchone()
     return bool(row and row[0])
 
 
 def replay_work(connection: BoundedConnection, name: str) -> list[Work]:
-    """How far a standby has replayed: the progress of a wait for a fixed position."""
+    """Return how far a standby has replayed: the progress of a wait for a fixed position."""
     with suppress(errors.Error):  # the wait's own probe reports it
         row = connection.execute("SELECT pg_last_wal_replay_lsn()::text").fetchone()
         if row and row[0]:
@@ -209,7 +209,10 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
 
 
 def _await_loaded(connection: BoundedConnection, name: str, value: str) -> None:
-    """`pg_reload_conf` only sends a signal. A server that cannot read one of its files keeps all its settings."""
+    """Wait until a setting has this value after a reload.
+
+    `pg_reload_conf` only sends a signal. A server that cannot read one of its files keeps all its settings.
+    """
 
     def is_loaded() -> bool:
         return connection.execute("SELECT current_setting(%s)", [name]).fetchone() == (value,)
@@ -304,7 +307,7 @@ def standby_position(connection: BoundedConnection) -> StandbyPosition:
 
 
 def received(connection: BoundedConnection, lsn: Lsn) -> bool:
-    """Whether a standby has flushed the record that begins at that position."""
+    """Return whether a standby has flushed the record that begins at that position."""
     # Since it was started it may have received nothing.
     statement = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) > %s::pg_lsn"
     row = connection.execute(statement, [str(lsn)]).fetchone()
@@ -312,7 +315,7 @@ def received(connection: BoundedConnection, lsn: Lsn) -> bool:
 
 
 def has_sent(connection: BoundedConnection, slot: str, lsn: Lsn) -> bool:
-    """Whether the consumer of a slot on the primary has written the WAL up to that position, as it last reported.
+    """Return whether the consumer of a slot on the primary has reported that it has written the WAL up to `lsn`.
 
     A consumer that advances its slot itself, and does not stream through it, has the slot's name.
     """
@@ -325,14 +328,14 @@ def has_sent(connection: BoundedConnection, slot: str, lsn: Lsn) -> bool:
 
 
 def sync_names_in_effect(connection: BoundedConnection) -> tuple[bool, Lsn]:
-    """Whether `synchronous_standby_names` is already in effect; and the primary's flush position."""
+    """Return whether `synchronous_standby_names` is already in effect; and the primary's flush position."""
     row = connection.execute(query("settled")).fetchone()
     assert row is not None
     return bool(row[0]), Lsn.parse(row[1])
 
 
 def total_database_bytes(connection: BoundedConnection) -> int:
-    """The size of all databases."""
+    """Return the size of all databases."""
     row = connection.execute("SELECT sum(pg_database_size(oid))::bigint FROM pg_database").fetchone()
     assert row
     return int(row[0])
@@ -373,7 +376,7 @@ def _blocking(connection: BoundedConnection) -> set[int]:
 
 
 def is_delayed(connection: BoundedConnection) -> bool:
-    """Whether a standby delays its replay on purpose (recovery_min_apply_delay)."""
+    """Return whether a standby delays its replay on purpose (recovery_min_apply_delay)."""
     delay = connection.execute("SELECT setting <> '0' FROM pg_settings WHERE name = 'recovery_min_apply_delay'")
     row = delay.fetchone()
     return bool(row and row[0])
@@ -390,7 +393,7 @@ def override(connection: BoundedConnection, name: str, value: str) -> None:
 
 
 def without_own_overrides(names: Sequence[str]) -> list[str]:
-    """Of the settings in `postgresql.auto.conf`, those that a promotion does not restore.
+    """Return the setting names of `postgresql.auto.conf` without a promotion's temporary overrides and backups.
 
     >>> without_own_overrides(["haop.before_summarize_wal", "summarize_wal", "work_mem"])
     ['work_mem']
@@ -414,7 +417,7 @@ def _auto_conf(connection: BoundedConnection) -> Mapping[str, str]:
 
 
 def _alter(connection: BoundedConnection, name: str, value: str | None) -> None:
-    """`ALTER SYSTEM SET`, or RESET for None. A name with a prefix must first be set in the session."""
+    """Run `ALTER SYSTEM SET`, or RESET for None. A name with a prefix must first be set in the session."""
     setting = sql.SQL(".").join(map(sql.Identifier, name.split(".")))
     if name.startswith(_BACKUP_PREFIX):
         connection.execute(sql.SQL("SET {} = ''").format(setting))

@@ -71,7 +71,10 @@ def ensure_roles(connection: BoundedConnection, roles: Mapping[str, tuple[str, s
 
 
 def allow_slot_functions(connection: BoundedConnection, replication_role: str) -> None:
-    """As the replication role, in an ordinary session, a standby reads logical slots, and the archive moves its own."""
+    """Let the replication role connect to the maintenance database, where it calls the slot functions.
+
+    As the replication role, in an ordinary session, a standby reads logical slots, and the archive moves its own.
+    """
     if not connection.execute(
         "SELECT WHERE has_database_privilege(%s, 'haop_maintenance', 'CONNECT')", [replication_role]
     ).rowcount:
@@ -87,7 +90,7 @@ def ensure_reader(connection: BoundedConnection, password: str) -> None:
 
 
 def differing_passwords(connection: BoundedConnection, passwords: Mapping[str, str]) -> tuple[str, ...]:
-    """Those of these roles that exist, and have no SCRAM verifier of their password."""
+    """Return the existing roles among `passwords` that have no SCRAM verifier of the given password."""
     found = verifiers(connection, passwords).items()
     return tuple(name for name, stored in found if not _is_current(stored, name, passwords[name]))
 
@@ -112,7 +115,7 @@ def ensure_superuser(connection: BoundedConnection, name: str, password: str) ->
 
 
 def verifiers(connection: BoundedConnection, roles: Collection[str]) -> dict[str, str]:
-    """The stored password of each of these roles that exists; "" if it has none."""
+    """Return the stored password of each of these roles that exists; "" if it has none."""
     statement = "SELECT rolname::text, coalesce(rolpassword, '') FROM pg_authid WHERE rolname = ANY(%s)"
     return dict(connection.execute(statement, [list(roles)]).fetchall())
 
@@ -172,7 +175,7 @@ class LoginLimits:
 
 
 def is_read_only(endpoint: Endpoint, application: Login) -> bool:
-    """Whether transactions of the application are read-only there, in a session with the application's settings.
+    """Return whether transactions of the application are read-only there, in a session with the application's settings.
 
     Raises:
         Unanswered: the application cannot connect.
@@ -183,7 +186,7 @@ def is_read_only(endpoint: Endpoint, application: Login) -> bool:
 
 
 def login_limits(connection: BoundedConnection, replicating: str, roles: Collection[str]) -> tuple[LoginLimits, ...]:
-    """The limits that ALTER ROLE has set for these roles and the replication role; missing roles are skipped."""
+    """Return the limits that ALTER ROLE has set for these roles and the replication role; missing roles are skipped."""
     found = connection.execute(query("hindrances"), {"replicating": replicating, "roles": [*roles, replicating]})
     return tuple(LoginLimits(role, tuple(limits)) for role, limits in found)
 
@@ -199,12 +202,12 @@ def remove_login_limits(connection: BoundedConnection, replicating: str, roles: 
 
 
 def verifier(password: str) -> str:
-    """A new SCRAM-SHA-256 verifier of a password, with a random salt."""
+    """Return a new SCRAM-SHA-256 verifier of a password, with a random salt."""
     return _verifier(password, os.urandom(16), _ITERATIONS)
 
 
 def matches(stored: str, user: str, password: str) -> bool:
-    """Whether a password matches the stored SCRAM verifier or MD5 hash.
+    """Return whether a password matches the stored SCRAM verifier or MD5 hash.
 
     >>> matches(verifier("secret"), "shop", "secret"), matches("md5" + "0" * 32, "shop", "secret")
     (True, False)
@@ -218,12 +221,15 @@ def matches(stored: str, user: str, password: str) -> bool:
 
 
 def is_verifier(stored: str) -> bool:
-    """Whether a stored password is a SCRAM verifier, so that its role can log in with scram-sha-256."""
+    """Return whether a stored password is a SCRAM verifier, so that its role can log in with scram-sha-256."""
     return bool(_SHAPE.fullmatch(stored))
 
 
 def _saslprep(password: str) -> str:
-    """The password after SASLprep (RFC 4013); unchanged if SASLprep forbids it, as in PostgreSQL (saslprep.c)."""
+    """Return the password after SASLprep (RFC 4013).
+
+    The password is unchanged if SASLprep forbids it, as in PostgreSQL (saslprep.c).
+    """
     if password.isascii():
         return password
     spaced = "".join(" " if stringprep.in_table_c12(c) else c for c in password)

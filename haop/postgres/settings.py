@@ -31,7 +31,10 @@ _REQUIRED_SETTINGS = ("client_encoding", "default_transaction_isolation", "event
 
 
 def is_stale(connection: BoundedConnection) -> bool:
-    """Whether `reload_stale` may have something to do. It needs no new session."""
+    """Return whether the server's configuration files may have changed since it loaded them.
+
+    It needs no new session.
+    """
     return bool(connection.execute(query("stale")).fetchall()[0][1])
 
 
@@ -67,13 +70,13 @@ def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
 
 
 def rejection(connection: BoundedConnection) -> str | None:
-    """Why the server cannot load its configuration files; None if it can."""
+    """Return why the server cannot load its configuration files; None if it can."""
     row = connection.execute(_CONFIG_ERRORS).fetchone()
     return row[0] if row else None
 
 
 def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
-    """The settings that take effect only after a restart of the server.
+    """Return the settings that take effect only after a restart of the server.
 
     Raises:
         ConnectionFailed: the server did not answer.
@@ -83,7 +86,9 @@ def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
 
 
 def read_pending(connection: BoundedConnection) -> tuple[Pending, ...]:
-    """Like `pending`. Reads again while Patroni is rewriting postgresql.conf: all settings would seem removed.
+    """Return the settings that need a restart, over an open connection.
+
+    Reads again while Patroni is rewriting postgresql.conf: all settings would seem removed.
 
     Whoever has read the empty file, this session or the server, keeps their `pending_restart` until it has read the
     whole file. So only an answer that repeats counts.
@@ -101,28 +106,28 @@ def read_pending(connection: BoundedConnection) -> tuple[Pending, ...]:
 
 
 def in_files(endpoint: Endpoint, login: Login, wanted: Mapping[str, str]) -> bool:
-    """Whether the server's files have these values, in effect or not."""
+    """Return whether the server's configuration files have the `wanted` values, in effect or not."""
     last = "SELECT name, setting FROM pg_file_settings WHERE name = ANY(%s) ORDER BY seqno"
     with connected(endpoint, login) as connection:
         return dict(connection.execute(last, [[*wanted]]).fetchall()) == dict(wanted)
 
 
 def replay_paused(endpoint: Endpoint, login: Login) -> bool:
-    """Whether replay is paused on a standby: on request, or because a setting is lower than on its primary."""
+    """Return whether replay is paused on a standby: on request, or because a setting is lower than on its primary."""
     with connected(endpoint, login) as connection:
         row = connection.execute("SELECT pg_get_wal_replay_pause_state() = 'paused'").fetchone()
         return bool(row and row[0])
 
 
 def _values(endpoint: Endpoint, login: Login) -> Mapping[str, str]:
-    """The settings of an ordinary new session, without those that haop sets for its own sessions."""
+    """Return the settings of an ordinary new session, without those that haop sets for its own sessions."""
     only = {name: login.session[name] for name in _REQUIRED_SETTINGS if name in login.session}
     with connected(endpoint, replace(login, session=only)) as connection:
         return dict(connection.execute(_NEW_SESSION))
 
 
 def with_user(conninfo: str, user: str, database: str) -> str | None:
-    """The same connection string with that role and database; None if it has both, or is empty.
+    """Return the same connection string with that role and database; None if it has both, or is empty.
 
     A standby needs the database to copy logical slots. An earlier release named none.
 
@@ -137,7 +142,7 @@ def with_user(conninfo: str, user: str, database: str) -> str | None:
 
 
 def with_endpoint(conninfo: str, endpoint: Endpoint) -> str:
-    """The same connection string with another server.
+    """Return the same connection string with another server.
 
     >>> with_endpoint("host=a port=1 user=replicator", Endpoint("b", 2))
     'host=b port=2 user=replicator'
@@ -147,7 +152,7 @@ def with_endpoint(conninfo: str, endpoint: Endpoint) -> str:
 
 
 def endpoint_in(conninfo: str) -> Endpoint | None:
-    """The server in a connection string; None if it names none or several.
+    """Return the server in a connection string; None if it names none or several.
 
     >>> endpoint_in("host=a port=1 user=replicator"), endpoint_in("user=replicator"), endpoint_in("no conninfo")
     (Endpoint(host='a', port=1), None, None)
@@ -160,7 +165,7 @@ def endpoint_in(conninfo: str) -> Endpoint | None:
 
 
 def upstream_in(settings: str) -> Endpoint | None:
-    r"""The server that a standby follows, from its `postgresql.auto.conf`; None if unknown.
+    r"""Return the server that a standby follows, from its `postgresql.auto.conf`; None if unknown.
 
     >>> upstream_in("primary_conninfo = 'host=a port=1 passfile=''/a b'' user=me'\nprimary_slot_name = 'db2'\n")
     Endpoint(host='a', port=1)

@@ -24,9 +24,9 @@ class ServerStats:
     checkpoints_requested: int
 
 
-def read(link: BoundedConnection, major: int) -> ServerStats:
-    """Ask a server of this major version. Raises the driver's errors."""
-    with link.cursor(row_factory=dict_row) as cursor:
+def read(connection: BoundedConnection, major: int) -> ServerStats:
+    """Query the statistics of a server of this major version. Raises the driver's errors."""
+    with connection.cursor(row_factory=dict_row) as cursor:
         row = cursor.execute(query("stats")).fetchone()
         checkpoints = cursor.execute(query(checkpoints_query(major))).fetchone()
     assert row
@@ -34,12 +34,12 @@ def read(link: BoundedConnection, major: int) -> ServerStats:
     return ServerStats(**row, checkpoints_timed=checkpoints["timed"], checkpoints_requested=checkpoints["requested"])
 
 
-def slots(link: BoundedConnection) -> tuple[Slot, ...]:
-    """The replication slots, logical ones too. Raises the driver's errors."""
-    with link.cursor(row_factory=dict_row) as cursor:
+def slots(connection: BoundedConnection) -> tuple[Slot, ...]:
+    """Return the replication slots, logical ones too. Raises the driver's errors."""
+    with connection.cursor(row_factory=dict_row) as cursor:
         return tuple(Slot(**row) for row in cursor.execute(query("slots")))
 
 
 def checkpoints_query(major: int) -> str:
-    """The name of the query that counts checkpoints on this major version."""
+    """Return the name of the query that counts checkpoints on this major version."""
     return "checkpoints_17" if nearest(major).checkpointer_view else "checkpoints_15"

@@ -54,7 +54,7 @@ class WalLayout:
     forks: Sequence[Fork] = ()  # the end of each earlier timeline
 
     def name(self, number: int) -> str:
-        """The file name of a segment. Its timeline is the newest one that started before the segment's end.
+        """Return the file name of a segment. Its timeline is the newest one that started before the segment's end.
 
         >>> forks = (Fork(timeline=1, at=Lsn(0x1000028)),)
         >>> WalLayout(system=1, segment=2**24, page=8192, timeline=2, forks=forks).name(1)
@@ -68,7 +68,7 @@ class WalLayout:
         return f"{timeline:08X}{number // per_log:08X}{number % per_log:08X}"
 
     def names(self, start: Lsn, end: Lsn) -> list[str]:
-        """The file names of the segments between two positions."""
+        """Return the file names of the segments between two positions."""
         return [self.name(n) for n in range(start.position // self.segment, (end.position - 1) // self.segment + 1)]
 
 
@@ -104,7 +104,9 @@ class Wal:
         self._unknown_magic: int | None = None  # of a page that is valid otherwise
 
     def end(self, received: Lsn) -> Lsn:
-        """The end of the last complete record, as a server reports it after replay; it may lie after damaged WAL.
+        """Return the end of the last complete record, as a server reports it after replay.
+
+        It may lie after damaged WAL.
 
         Only page headers are checked on the way; records are read only on the last page. If a record in between is
         damaged, replay stops before this end: see `has_record_at`.
@@ -129,7 +131,7 @@ class Wal:
         return Lsn(end)
 
     def _end_reaching(self, at: int) -> int | None:
-        """The end of the WAL that reaches a position; None if no WAL reaches it."""
+        """Return the end of the WAL that reaches a position; None if no WAL reaches it."""
         size = self._layout.page
         if at % self._layout.segment == 0 and (pages := self._last_pages(at)) and pages[0].at == at:
             return self._walk(pages, at)  # the previous segment may be removed
@@ -148,7 +150,7 @@ class Wal:
         return end if end >= at else None
 
     def _next_valid_page(self, end: int, since: int) -> int | None:
-        """The first page after the end of the WAL on which a complete record begins; None if there is none.
+        """Return the first page after the end of the WAL on which a complete record begins; None if there is none.
 
         The record before it began at `since` or later. Valid pages without a complete record may belong to a long
         record that the server was writing when it stopped.
@@ -170,7 +172,7 @@ class Wal:
         return None
 
     def has_record_at(self, at: Lsn) -> bool:
-        """Whether a complete record begins at a position where another one has ended."""
+        """Return whether a complete record begins at a position where another one has ended."""
         return self._record_begins(at.position, 0)
 
     def _record_begins(self, at: int, since: int) -> bool:
@@ -178,7 +180,7 @@ class Wal:
             return _Records(pages, at, 0, since).next() is not None
 
     def _walk(self, pages: list[_Page], known: int, since: int = 0) -> int:
-        """The end of the last complete record on these pages, and on those of the next segment after a switch.
+        """Return the end of the last complete record on these pages, and on those of the next segment after a switch.
 
         The record before the first of them began at `since` or later.
         """
@@ -195,7 +197,7 @@ class Wal:
                 return following
 
     def _last_pages(self, address: int) -> list[_Page]:
-        """The last valid page, and the pages before it back to the start of a record that may reach it."""
+        """Return the last valid page, and the pages before it back to the start of a record that may reach it."""
         kept: list[_Page] = []
         for page in self._from_record(address):
             if kept and kept[-1].begins_record:
@@ -204,11 +206,11 @@ class Wal:
         return kept
 
     def _from_record(self, address: int) -> Iterator[_Page]:
-        """The pages from an address on, starting with the first on which a record begins."""
+        """Yield the pages from an address on, starting with the first on which a record begins."""
         return dropwhile(lambda page: not page.begins_record, self._valid_pages(address))
 
     def _valid_pages(self, address: int) -> Generator[_Page, None, None]:
-        """The pages from an address on, as long as their headers are valid."""
+        """Yield the pages from an address on, as long as their headers are valid."""
         before: _Page | None = None
         while True:
             number, offset = divmod(address, self._layout.segment)
@@ -233,7 +235,7 @@ class Wal:
                 rest = rest[whole:]
 
     def _valid_page(self, content: bytes, address: int, before: _Page | None) -> _Page | None:
-        """The page if its header is valid for this address (XLogReaderValidatePageHeader); else None."""
+        """Return the page if its header is valid for this address (XLogReaderValidatePageHeader); else None."""
         magic, flags, timeline, at, remaining_length = _PAGE.unpack_from(content)
         is_first = address % self._layout.segment == 0
         if at != address or flags & ~_FLAGS or bool(flags & _IS_LONG) != is_first:
@@ -303,7 +305,7 @@ def _aligned(length: int) -> int:
 
 
 def crc32c(*parts: bytes) -> int:
-    """The CRC-32C (Castagnoli) of the concatenated parts.
+    """Return the CRC-32C (Castagnoli) of the concatenated parts.
 
     >>> f"{crc32c(b'1234', b'56789'):08x}"
     'e3069283'

@@ -1,4 +1,4 @@
-"""Steps that do not depend on each other, at the same time."""
+"""Runs steps that do not depend on each other concurrently."""
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait

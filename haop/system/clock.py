@@ -15,10 +15,10 @@ class Clock(Protocol):
     """A source of time."""
 
     def monotonic(self) -> float:
-        """Monotonic seconds; only differences are meaningful."""
+        """Return monotonic seconds; only differences are meaningful."""
 
     def now(self) -> datetime:
-        """The wall clock, in UTC."""
+        """Return the wall clock, in UTC."""
 
     def sleep(self, seconds: float) -> None: ...
 
@@ -47,14 +47,14 @@ class Moment:
 
 
 def moment() -> Moment:
-    """The current timestamp. Its seconds also count while the machine is suspended."""
+    """Return the current timestamp. Its seconds also count while the machine is suspended."""
     seconds = time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
     return Moment(SYSTEM_CLOCK.now(), boot_id(), seconds)
 
 
 @cache
 def boot_id() -> str:
-    """The unique ID of the machine's current boot; empty if unknown."""
+    """Return the unique ID of the machine's current boot; empty if unknown."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     except OSError:
@@ -62,7 +62,7 @@ def boot_id() -> str:
 
 
 def scaled(seconds: float) -> float:
-    """`seconds`, times `HAOP_TIME_SCALE` if that is a number above 0 and below 1.
+    """Return `seconds`, multiplied by `HAOP_TIME_SCALE` if that is a number above 0 and below 1.
 
     Use it for waits that are policy: back-off, settling, warm-up, monitoring. Never use it for timeouts or failure
     detection: shortened, they would make a busy machine fail over. The factor exists for tests, and is an environment

@@ -43,15 +43,15 @@ class Operator(Progress, Protocol):
         """Require a yes that needs the operator's own knowledge; not even --yes skips it."""
 
     def agrees(self, question: str) -> bool:
-        """The answer to a question whose default is yes."""
+        """Ask a question whose default is yes, and return the answer."""
 
     def consent(self, plan: Sequence[str]) -> bool:
-        """Print planned restarts or removals; whether they may be done now."""
+        """Print planned restarts or removals, and return whether they may be done now."""
 
 
 @contextmanager
 def on_interrupt(say: Callable[[str], None], state: Callable[[], str]) -> Iterator[None]:
-    """After Ctrl-C, say in which state the block has left things."""
+    """Print the state in which the block has left things, if Ctrl-C interrupts the block."""
     try:
         yield
     except KeyboardInterrupt:

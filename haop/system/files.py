@@ -23,7 +23,7 @@ LONGEST = 2**20  # bytes read of one line; a program may write a line of a gigab
 
 @contextmanager
 def opened(folder: Path) -> Iterator[int]:
-    """A descriptor of a folder; links are followed. Later changes to the path have no effect on it."""
+    """Open a folder, following links, and yield its descriptor. Later changes to the path have no effect on it."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield descriptor
@@ -32,7 +32,7 @@ def opened(folder: Path) -> Iterator[int]:
 
 
 def read_kernel_file(path: str) -> bytes:
-    """A short file of /proc or /sys, with only three system calls; empty if it cannot be read."""
+    """Read a short file of /proc or /sys with only three system calls; empty if it cannot be read."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
@@ -89,7 +89,7 @@ def ensure(folder: int, name: str, text: str) -> None:
 
 
 def newest_first(file: IO[bytes]) -> Iterator[bytes]:
-    r"""The lines of a file without their line breaks, the last first; empty lines are skipped.
+    r"""Yield the lines of a file without their line breaks, the last first; empty lines are skipped.
 
     NUL bytes, which a power cut leaves, end a line.
 
@@ -109,7 +109,7 @@ def newest_first(file: IO[bytes]) -> Iterator[bytes]:
 
 
 def oldest_first(file: IO[bytes]) -> Iterator[bytes]:
-    r"""The lines from the current position, with their line breaks; a line that is too long is truncated.
+    r"""Yield the lines from the current position, with their line breaks; a line that is too long is truncated.
 
     NUL bytes end a line, as in `newest_first`.
 
@@ -133,7 +133,7 @@ def _read_line(file: IO[bytes]) -> bytes:
 
 
 def start(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | None:
-    r"""The position from which to read, so that all lines before it are older; None if no line is older.
+    r"""Return the offset in a log before which all lines satisfy `is_older`; None if no line is older.
 
     Args:
         file: its lines are ordered by time, except a few neighbours.
@@ -163,20 +163,23 @@ def _end(block: bytes, at: int) -> int:
 
 
 def shipped(folder: str) -> Path:
-    """A folder of the installed package, or of the checkout that an editable installation points to."""
+    """Return the path of a data folder of the installed package, or of the checkout of an editable installation."""
     inside = Path(__file__).parents[1] / folder
     return inside if inside.is_dir() else Path(__file__).parents[2] / folder
 
 
 def sources(*templates: str) -> list[Path]:
-    """The files of these templates, and the scripts that they include."""
+    """Return the files of these templates, and the scripts that they include."""
     folder = shipped("templates")
     texts = "".join((folder / name).read_text(encoding="utf-8") for name in templates)
     return [folder / name for name in (*templates, *re.findall(r"'([\w/]+\.(?:sh|sh\.j2|lua))'", texts))]
 
 
 def built(name: str, *files: Path, base: str = "") -> str:
-    """The tag of an image that haop builds: a hash of its files and base image, so that a change causes a rebuild."""
+    """Return the tag of an image that haop builds.
+
+    The tag has a hash of the image's files and base image, so that a change causes a rebuild.
+    """
     text = "".join(file.read_text(encoding="utf-8") for file in files) + base
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:12]}"
 

@@ -19,7 +19,7 @@ _SEAL_BYTES = 64  # the zip file's comment, with which it ends
 
 @cache
 def archive() -> bytes:
-    """The zip file. It has no times, so it changes only with the code."""
+    """Return haop's package as a zip file. It has no times, so it changes only with the code."""
     import zipfile  # noqa: PLC0415 - `haop status` loads this module
 
     buffer = io.BytesIO()
@@ -32,7 +32,10 @@ def archive() -> bytes:
 
 
 def archive_for(path: Path) -> bytes:
-    """The file's own content if it is an undamaged archive of this code: that spares the compression."""
+    """Return haop's package as a zip file, reusing the file at `path` if it is an intact archive of this code.
+
+    That spares the compression.
+    """
     with suppress(OSError):
         content = path.read_bytes()
         if content.endswith(_seal(content[:-_SEAL_BYTES])):
@@ -42,7 +45,7 @@ def archive_for(path: Path) -> bytes:
 
 @cache
 def digest() -> str:
-    """Identifies the code. That of `archive()` would differ between operators whose zlib differs."""
+    """Return a hash of the package's files. A hash of `archive()` would differ between operators whose zlib differs."""
     total, separator = hashlib.sha256(), b""
     for name, content in _files():  # one at a time: the guard's memory is locked, so it would keep the peak
         total.update(separator + name.encode() + content)
@@ -55,7 +58,7 @@ def _seal(body: bytes) -> bytes:
 
 
 def _files() -> Iterator[tuple[str, bytes]]:
-    """The files by their paths in a wheel; a checkout has two of its folders beside the package."""
+    """Yield the files by their paths in a wheel; a checkout has two of its folders beside the package."""
     roots = {"haop": Path(__file__).parents[1], **{f"haop/{name}": shipped(name) for name in ("templates", "compose")}}
     paths = {name: path for top, root in roots.items() for name, path in _below(str(root), top)}
     for name, path in sorted(paths.items()):
@@ -64,7 +67,10 @@ def _files() -> Iterator[tuple[str, bytes]]:
 
 
 def _below(folder: str, prefix: str) -> Iterator[tuple[str, str]]:
-    """Without pathlib, which takes five times as long."""
+    """Yield the name and path of each file below a folder, except hidden files and bytecode.
+
+    It avoids pathlib, which takes five times as long.
+    """
     for entry in list(os.scandir(folder)):
         if entry.name.startswith(".") or entry.name == "__pycache__":
             continue

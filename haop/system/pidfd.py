@@ -22,7 +22,7 @@ def of(pid: int) -> int:
 
 
 def kill(descriptor: int) -> None:
-    """Send SIGKILL.
+    """Send SIGKILL to the process of a pidfd.
 
     Raises:
         ProcessLookupError: the process has exited.

@@ -20,7 +20,10 @@ HAS_PROC = Path("/proc/self/cwd").exists()
 
 
 def identity(pid: int) -> str | None:
-    """A unique identity of a process, also after a change of the clock; None if it does not exist."""
+    """Return a value that tells a process from others with the same ID; None if the process does not exist.
+
+    A change of the clock does not affect the value.
+    """
     try:
         if HAS_PROC:  # psutil's start time depends on the wall clock
             ticks = (
@@ -33,7 +36,7 @@ def identity(pid: int) -> str | None:
 
 
 def is_running(pid: int, expected: str | None) -> bool:
-    """Whether exactly this process is still running."""
+    """Return whether the process with this ID and the identity `expected` is still running."""
     try:
         return expected is not None and alive(psutil.Process(pid)) and identity(pid) == expected
     except psutil.NoSuchProcess:
@@ -41,12 +44,12 @@ def is_running(pid: int, expected: str | None) -> bool:
 
 
 def has_exited(pid: int, expected: str | None) -> bool:
-    """Whether exactly this process has exited."""
+    """Return whether the process with this ID and the identity `expected` has exited."""
     return not is_running(pid, expected)
 
 
 def send_signal(pid: int, expected: str | None, number: int) -> None:
-    """Send a signal to exactly this process, if it is running."""
+    """Send a signal to the process with this ID and the identity `expected`, if it is running."""
     with suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
         if identity(pid) == expected:
@@ -58,7 +61,7 @@ def send_signal(pid: int, expected: str | None, number: int) -> None:
 
 
 def alive(process: psutil.Process) -> bool:
-    """Whether a process is running. A zombie responds to signal 0, but is not."""
+    """Return whether a process is running. A zombie responds to signal 0, but is not."""
     try:
         if process.status() != psutil.STATUS_ZOMBIE:
             return process.is_running()
@@ -69,20 +72,23 @@ def alive(process: psutil.Process) -> bool:
 
 
 def paused(process: psutil.Process) -> bool:
-    """Whether a signal has stopped the process."""
+    """Return whether a signal has stopped the process."""
     with suppress(psutil.NoSuchProcess):
         return bool(process.status() == psutil.STATUS_STOPPED)
     return False
 
 
 def is_awake(pid: int, expected: str | None) -> bool:
-    """Whether exactly this process is neither stopped nor dead, from one short read. On False, check with psutil."""
+    """Return whether exactly this process is neither stopped nor dead, from one short read.
+
+    On False, check with psutil.
+    """
     fields = files.read_kernel_file(f"/proc/{pid}/stat").rpartition(b")")[2].decode().split()
     return bool(fields and expected and fields[0] in "RSD" and expected.endswith(f":{fields[19]}"))
 
 
 def is_stopped(pid: int) -> bool:
-    """Whether a signal has stopped the process with this ID; False if it does not exist."""
+    """Return whether a signal has stopped the process with this ID; False if it does not exist."""
     try:
         return paused(psutil.Process(pid))
     except psutil.NoSuchProcess:
@@ -90,7 +96,9 @@ def is_stopped(pid: int) -> bool:
 
 
 def running(arguments: Sequence[str], folder: Path) -> list[int]:
-    """The other processes of this user or the folder's owner that have these arguments and see the same folder.
+    """Return the IDs of the other processes that have these arguments and see the same folder.
+
+    Only processes of this user or of the folder's owner count.
 
     Processes in containers have other files, so the same arguments there may mean another project.
     """
@@ -106,5 +114,5 @@ def running(arguments: Sequence[str], folder: Path) -> list[int]:
 
 
 def any_named(*names: str) -> bool:
-    """Whether a process has one of these names."""
+    """Return whether a process has one of these names."""
     return any(each.info["name"] in names for each in psutil.process_iter(["name"]))

@@ -41,7 +41,7 @@ def _is_file(path: Path) -> bool:
 
 
 def regular(path: Path) -> int:
-    """A descriptor for reading a regular file. Links are followed, for example to another disk.
+    """Open a regular file for reading, and return its descriptor. Links are followed, for example to another disk.
 
     Raises:
         OSError: the file does not exist, or is not a regular file.
@@ -54,7 +54,7 @@ def regular(path: Path) -> int:
 
 
 def first_line(path: Path, most: int = 1024) -> str:
-    """The first line of a file.
+    """Return the first line of a file.
 
     Raises:
         OSError: the file does not exist, or is not a regular file.
@@ -63,14 +63,14 @@ def first_line(path: Path, most: int = 1024) -> str:
         return file.readline(most).decode(errors="replace").strip()
 
 
-def opened(home: Path, folder: str, name: str, flags: int = os.O_RDONLY) -> int:
-    """A descriptor of a regular file in a folder; no link is followed.
+def opened(parent: Path, folder: str, name: str, flags: int = os.O_RDONLY) -> int:
+    """Open a regular file in a folder without following links, and return its descriptor.
 
     Raises:
         FileNotFoundError: the file does not exist.
         HaopError: it is a link, or not a regular file.
     """
-    path = home / folder / name
+    path = parent / folder / name
     try:
         within = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         try:

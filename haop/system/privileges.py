@@ -58,7 +58,7 @@ class RunAs:
 
 
 def owner(path: Path) -> RunAs | None:
-    """The user, other than root, who can change or replace a path: the owner of it or of a parent folder."""
+    """Return the user, other than root, who can change or replace a path: the owner of it or of a parent folder."""
     for part in (*reversed(path.parents), path):
         with suppress(FileNotFoundError):
             if (status := part.stat()).st_uid:
@@ -67,7 +67,10 @@ def owner(path: Path) -> RunAs | None:
 
 
 def _user_of(status: os.stat_result) -> RunAs:
-    """A user ID without an account, as in rootless containers, gets its number as the name."""
+    """Return the user who owns a file.
+
+    A user ID without an account, as in rootless containers, gets its number as the name.
+    """
     try:
         entry = pwd.getpwuid(status.st_uid)
     except KeyError:
@@ -114,7 +117,7 @@ def become_owner(folder: Path, *more: Path) -> str | None:
 
 
 def switched_user() -> str | None:
-    """The name of the user to whom `become_owner` has switched; None if it has not."""
+    """Return the name of the user to whom `become_owner` has switched; None if it has not."""
     return None if os.geteuid() == _CALLER else pwd.getpwuid(os.geteuid()).pw_name
 
 
@@ -150,7 +153,10 @@ def require_trusted(folder: Path, *names: str) -> None:
 
 
 def others_write(status: os.stat_result) -> bool:
-    """Whether users other than the owner and root can write to the file. A group counts if it has other members."""
+    """Return whether users other than the owner and root can write to the file.
+
+    A group counts if it has other members.
+    """
     if status.st_mode & stat.S_IWOTH:
         return True
     if not status.st_mode & stat.S_IWGRP or not status.st_gid:
@@ -169,7 +175,10 @@ _QUERY = 2**32 - 1  # not a valid user ID: setfsuid changes nothing and returns 
 
 @cache
 def _setfsuid_functions() -> tuple[Callable[[int], int], Callable[[int], int]]:
-    """`setfsuid` and `setfsgid` of Linux (setfsuid(2)); a thread with another user's ID loses root's file rights."""
+    """Return Linux's `setfsuid` and `setfsgid`.
+
+    A thread with another user's ID loses root's file rights (setfsuid(2)).
+    """
     with suppress(PermissionError):
         os.setgroups([])  # root needs no groups, and they would still give access to files
     library = ctypes.CDLL(None)

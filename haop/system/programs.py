@@ -274,7 +274,7 @@ def _relay_stderr(child: "subprocess.Popen[str]", on_stderr: Callable[[bytes], N
 
 
 def _ignore(_number: int, _frame: object) -> None:
-    """Ctrl-C is meant for the program in the foreground."""
+    """Ignore a signal: Ctrl-C is meant for the program in the foreground."""
 
 
 def spawn(
@@ -331,7 +331,10 @@ def reap(pid: int) -> None:
 
 
 def _environment(extra: Mapping[str, str] | None) -> dict[str, str]:
-    """A small, predictable environment: programs print English, and the operator's PG* variables have no effect."""
+    """Return a small, predictable environment for a program.
+
+    Programs print English, and the operator's PG* variables have no effect.
+    """
     kept = {key: os.environ[key] for key in ("PATH", "TZ", "LD_LIBRARY_PATH", TIME_SCALE) if key in os.environ}
     return {**kept, "LC_ALL": "C", **(extra or {})}
 
@@ -344,7 +347,7 @@ def _identity(run_as: RunAs | None) -> dict[str, Any]:
 
 @contextmanager
 def defer_signals() -> Iterator[None]:
-    """Signals that arrive within this block take effect at its end. Python interrupts only the main thread."""
+    """Delay the signals that arrive within this block until its end. Python interrupts only the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

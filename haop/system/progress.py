@@ -27,7 +27,7 @@ class Progress(Protocol):
     """Shows the steps of a running operation."""
 
     def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
-        """A step that lasts as long as the context; yields a function that reports progress within the step."""
+        """Show a step as long as the context lasts, and yield a function that reports progress within the step."""
 
 
 class NoProgress:

@@ -11,7 +11,7 @@ from haop.system.programs import run
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A machine, as ssh is told it."""
+    """A remote machine, as the command line of ssh names it."""
 
     login: str  # [USER@]HOST
     port: int | None = None
@@ -19,7 +19,7 @@ class Destination:
     def command(
         self, script: str, *, options: Sequence[str] = (), flags: Sequence[str] = (), control: Path | None = None
     ) -> tuple[str, ...]:
-        """Run a line of shell there, without any question.
+        """Return the ssh arguments that run a line of shell on the machine without any prompt.
 
         It has a connection of its own, unless `control` names the socket of a shared one.
 
@@ -32,7 +32,7 @@ class Destination:
         return (*self._argv(*arguments, *flags), script)
 
     def request(self, control: Path, action: str, *flags: str) -> tuple[str, ...]:
-        """Tell a shared connection to `forward`, `cancel` or `exit`.
+        """Return the ssh arguments that tell a shared connection to `forward`, `cancel` or `exit`.
 
         >>> shlex.join(Destination("h1").request(Path("/run/h1"), "exit"))
         'ssh -O exit -o ControlPath=/run/h1 -- h1'
@@ -40,7 +40,7 @@ class Destination:
         return self._argv("-O", action, "-o", f"ControlPath={control}", *flags)
 
     def to_type(self, script: str) -> str:
-        """The command for a hint.
+        """Return the ssh command that an operator can type to run `script` on the machine.
 
         >>> Destination("ops@h1", 2222).to_type("docker version")
         'ssh -p 2222 ops@h1 docker version'
@@ -48,7 +48,7 @@ class Destination:
         return f"{shlex.join(('ssh', *self._port_flag(), self.login))} {script}"
 
     def settings(self) -> dict[str, str]:
-        """What ssh would use, by keyword in lower case. It does not connect.
+        """Return ssh's effective configuration for the machine, by keyword in lower case, without connecting.
 
         Raises:
             CommandFailed: ssh is missing, or rejects its configuration.
@@ -64,5 +64,5 @@ class Destination:
 
 
 def environment(*more: str) -> dict[str, str]:
-    """The variables with which ssh finds the user's keys, and those named."""
+    """Return the environment variables with which ssh finds the user's keys, and the variables named in `more`."""
     return {name: os.environ[name] for name in ("HOME", "SSH_AUTH_SOCK", *more) if name in os.environ}

@@ -89,7 +89,7 @@ def remove(path: Path) -> None:
 
 
 def is_blank(path: Path) -> bool:
-    """Whether a file is empty or has only NUL bytes, as a power cut leaves one that was not flushed."""
+    """Return whether a file is empty or has only NUL bytes, as a power cut leaves one that was not flushed."""
     return path.is_file() and not path.read_bytes().strip(b"\0")
 
 

@@ -16,7 +16,9 @@ _LOCK = threading.Lock()
 
 
 class tolerated:  # noqa: N801 - like `suppress`; only from a class can mypy tell that the code after the block may run
-    """Like `suppress`, but warns "CONSEQUENCE: REASON". In a loop it repeats that only every five minutes.
+    """A context that suppresses the given errors, and warns "CONSEQUENCE: REASON".
+
+    In a loop it repeats that only every five minutes.
 
     Args:
         consequence: what the failure means for the operator.

@@ -145,7 +145,7 @@ class _Deadline:
         self._last = ""
 
     def check(self) -> float:
-        """The seconds that are left, at the time of the call or of progress; raises `DeadlineExceeded` if none are."""
+        """Return the seconds until the deadline, which progress extends; raise `DeadlineExceeded` if none are left."""
         now = self._clock.monotonic()
         if self._progress and now >= min(self._next_probe, self._end):
             if advanced := self._advanced(self._progress):
@@ -163,7 +163,7 @@ class _Deadline:
         )
 
     def _advanced(self, progress: WorkProbe) -> list[Work]:
-        """The work that has come further than ever: a task that fails and begins again makes no progress."""
+        """Return the work that has come further than ever: a task that fails and begins again makes no progress."""
         advanced = []
         with suppress(HaopError, OSError):  # it counts as no progress, so the wait reports its timeout
             for work in progress():

@@ -8,7 +8,7 @@ from haop.model.config.sidecar import Sidecar
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApplicationSpec:
-    """The parts of a cluster that belong to the application. A cluster may have none of them.
+    """The Docker resources of a cluster that belong to the application. A cluster may have none of them.
 
     An adopted container leaves a volume and no service. After a move to hosts there is a service and no volume. With
     `endpoint.network` an endpoint runs beside an application that was never adopted.
@@ -33,4 +33,5 @@ class ApplicationSpec:
 
 
 def endpoint_volume_of(cluster: str) -> str:
+    """Return the name of the Docker volume with the files of a cluster's endpoint."""
     return f"haop-endpoint-{cluster}"

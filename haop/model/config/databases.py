@@ -21,7 +21,7 @@ class DatabaseSpec:
 
 
 def password_key(role: str) -> str:
-    """The key of `.env` with the password of a further role.
+    """Return the key of `.env` with the password of a role other than the owner of `[database]`.
 
     >>> password_key("my-wiki")
     'ROLE_MY_WIKI_PASSWORD'
@@ -30,6 +30,7 @@ def password_key(role: str) -> str:
 
 
 def extensions_from(table: Table) -> tuple[str, ...]:
+    """Parse and validate the key `extensions` of a database's table."""
     names = table.texts("extensions")
     for name in names:
         if not SQL_NAME.fullmatch(name):
@@ -38,7 +39,7 @@ def extensions_from(table: Table) -> tuple[str, ...]:
 
 
 def databases_from(tables: Sequence[Table], first: DatabaseSpec) -> tuple[DatabaseSpec, ...]:
-    """The `[[databases]]`; `first` is that of `[database]`."""
+    """Parse the `[[databases]]`; `first` is the database that `[database]` declares."""
     found = {first.name: first}
     for table in tables:
         name = table.name("name", SQL_NAME, SQL_NAME_RULE)
@@ -52,7 +53,7 @@ def databases_from(tables: Sequence[Table], first: DatabaseSpec) -> tuple[Databa
 
 
 def roles_from(tables: Sequence[Table], owners: Sequence[Table], first_owner: str) -> tuple[str, ...]:
-    """The owners of the `[[databases]]` and the `[[roles]]`, each once, without the owner of `[database]`."""
+    """Return the owners of the `[[databases]]` and the `[[roles]]`, each once, without the owner of `[database]`."""
     by_key: dict[str, str] = {}
     for table, key in (*((each, "owner") for each in owners), *((each, "name") for each in tables)):
         name = table.name(key, SQL_NAME, SQL_NAME_RULE)

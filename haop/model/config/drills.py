@@ -34,11 +34,11 @@ class Objectives:
         return replace(general, by_drill=parsed)
 
     def of(self, drill: str) -> "Objectives":
-        """The objectives of one drill, with its overrides."""
+        """Return the objectives of one drill, with its overrides."""
         return self.by_drill.get(drill, self)
 
     def document(self) -> dict[str, Any]:
-        """The JSON document, without the overrides."""
+        """Return the objectives as a JSON document, without the overrides of single drills."""
         return {
             "write_recovery_seconds": self.write_recovery_seconds,
             "read_recovery_seconds": self.read_recovery_seconds,
@@ -46,7 +46,7 @@ class Objectives:
         }
 
     def changed(self, table: Table) -> Self:
-        """A copy, overridden by the values of a table."""
+        """Return these objectives, overridden by the values of a table."""
         return replace(
             self,
             write_recovery_seconds=table.duration("write_recovery", self.write_recovery_seconds),
@@ -56,7 +56,7 @@ class Objectives:
 
 
 def is_valid_url(url: str, *, path: bool) -> bool:
-    """Whether a URL can be requested over HTTP: printable ASCII, a host, no password, a valid port.
+    """Return whether a URL can be requested over HTTP: printable ASCII, a host, no password, a valid port.
 
     >>> is_valid_url("http://127.0.0.1:8000/api/health/", path=True), is_valid_url("http://host:80000/", path=True)
     (True, False)
@@ -84,7 +84,7 @@ class PagesSpec:
 
     @classmethod
     def from_table(cls, table: Table, url: str, *, read: str | None = None, write: str | None = None) -> Self | None:
-        """The keys of `[web]` that name pages; None if there is no page to request.
+        """Parse the keys of `[web]` that name pages; None if there is no page to request.
 
         Args:
             table: `[web]`.
@@ -103,7 +103,7 @@ class PagesSpec:
 
     @classmethod
     def of(cls, top: Table, sidecars: Mapping[str, Any], runtime: str) -> Self | None:
-        """The pages of the application in the stack, or of one outside it; None if there is no page to request."""
+        """Return the application's pages, whether or not it runs in the stack; None if there is no page to request."""
         if runtime == "compose":
             found: Self | None = getattr(sidecars.get(PAGES), "pages", None)
             return found
@@ -111,7 +111,7 @@ class PagesSpec:
 
     @classmethod
     def outside(cls, table: Table) -> Self | None:
-        """The pages of an application that haop does not run; `url` is required."""
+        """Return the pages of an application that haop does not run; `url` is required."""
         url = table.text("url", None)
         if url is None:
             raise SpecError(

@@ -101,7 +101,7 @@ class ProxySpec:
 
     @property
     def guest(self) -> str | None:
-        """Its name as a service among the application's containers, if it runs there."""
+        """The endpoint's service name among the application's containers; None if it does not run there."""
         return self.service or (PRIMARY_NAME if self.network else None)
 
     @property

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol, Self
 from urllib.parse import urlsplit
 
-from haop.model.config import endpoint as proxy
+from haop.model.config import endpoint as endpoint_config
 from haop.model.config import limits
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.sidecar import Sidecar
@@ -101,7 +101,7 @@ class HostsSpec:
         return next(host for host in self.machines if host.name == name)
 
     def on(self, host: str) -> dict[str, bool]:
-        """The services of a host other than its nodes, and whether each is enabled there."""
+        """Return the services of a host other than its nodes, and whether each is enabled there."""
         return {
             f"{VOTER}{host}": host in self.voters,
             f"{WATCHER}{host}": self.watch,
@@ -111,7 +111,7 @@ class HostsSpec:
 
     @classmethod
     def of(cls, hosts: tuple[HostSpec, ...], *, etcd_port: int = 2379) -> Self:
-        """The defaults of a new cluster: as many etcd members as possible, and no other network is admitted.
+        """Return a new cluster's defaults for these hosts: as many etcd members as possible, and no other network.
 
         Raises:
             SpecError: the hosts cannot form a quorum.
@@ -176,7 +176,7 @@ def parse_hosts(texts: Iterable[str]) -> tuple[HostSpec, ...]:
 
 
 def is_address(text: str) -> bool:
-    """Whether the text is an IP address that other machines can use, and not a name.
+    """Return whether the text is an IP address that other machines can use, and not a name.
 
     >>> is_address("10.0.0.1"), is_address("h1"), is_address("fe80::1%eth0")
     (True, False, False)
@@ -189,7 +189,7 @@ def is_address(text: str) -> bool:
 
 
 def watchdog_hint(device: str) -> str:
-    """The hint that explains how to set up a watchdog device for a node."""
+    """Return the hint that explains how to set up a watchdog device for a node."""
     return f"on the host, as root and at each boot: modprobe softdog (unless it has a watchdog); chown 999 {device}"
 
 
@@ -208,11 +208,13 @@ def _endpoint(top: Table, patroni: Table) -> ProxySpec | None:
     port = patroni.integer("proxy", at_least=0, at_most=65535, default=0)
     if 0 < port < 1024:
         raise SpecError(patroni.key("proxy"), f"expected a port from 1024, or 0 for none, not {port}")
-    found = ProxySpec.from_table(top.table(proxy.TABLE, required=False), given=proxy.TABLE in top.values)
+    found = ProxySpec.from_table(
+        top.table(endpoint_config.TABLE, required=False), given=endpoint_config.TABLE in top.values
+    )
     if not found:
         return ProxySpec(port=port, replica_port=0) if port else None
     if port:
-        raise SpecError(patroni.key("proxy"), f"it is the former name of {proxy.TABLE}.port; remove it")
+        raise SpecError(patroni.key("proxy"), f"it is the former name of {endpoint_config.TABLE}.port; remove it")
     found.check_runtime("hosts")
     return found
 
@@ -235,7 +237,7 @@ def _hosts(top: Table) -> tuple[HostSpec, ...]:
 
 
 def _voters(wanted: Sequence[str], hosts: Sequence[str]) -> tuple[str, ...]:
-    """The hosts with an etcd member: those in `haop.toml`, else the largest odd number of them."""
+    """Return the hosts with an etcd member: those in `haop.toml`, else the largest odd number of them."""
     if unknown := [name for name in wanted if name not in hosts]:
         raise SpecError("etcd.hosts", f"there is no host '{unknown[0]}'; hosts: {', '.join(hosts)}")
     voters = tuple(dict.fromkeys(wanted)) or tuple(hosts if len(hosts) % 2 else hosts[:-1])
@@ -262,7 +264,7 @@ class _NodeLike(Protocol):
 
 
 def ports_on(host: HostSpec, hosts_spec: HostsSpec, nodes: Iterable[_NodeLike]) -> dict[str, tuple[int, ...]]:
-    """The ports of each service that listens on a host."""
+    """Return the ports of each service that listens on a host."""
     own = [node for node in nodes if node.host == host.name]
     ports: dict[str, tuple[int, ...]] = {}
     if host.name in hosts_spec.voters:
@@ -349,7 +351,7 @@ def check_sidecars(hosts_spec: HostsSpec, sidecars: Iterable[Sidecar], nodes: It
         if hosts_spec and sidecar.zero_loss:
             problem = f"{limits.ZERO_LOSS.reason}; {limits.ZERO_LOSS.instead}"
             raise SpecError(f"{sidecar.name}.zero_loss", problem)
-        if hosts_spec and sidecar.name in taken and sidecar.table != proxy.TABLE:
+        if hosts_spec and sidecar.name in taken and sidecar.table != endpoint_config.TABLE:
             raise SpecError("nodes", f"name: '{sidecar.name}' is reserved; choose another name")
 
 

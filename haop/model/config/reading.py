@@ -20,7 +20,7 @@ class LimitError(ValueError):
 
 
 def read_bytes(path: Path) -> bytes:
-    """The content of a file.
+    """Read a configuration file, up to the size limit.
 
     Raises:
         OSError: it cannot be read.
@@ -33,22 +33,26 @@ def read_bytes(path: Path) -> bytes:
 
 
 def require_size(size: int) -> None:
+    """Raise `LimitError` if a configuration file of `size` bytes is too large."""
     if size > MAX_BYTES:
         raise LimitError(f"it is larger than {MAX_BYTES >> 20} MiB")
 
 
 def read_text(path: Path) -> str:
-    """As `read_bytes`, without a byte order mark and with plain line ends. `UnicodeDecodeError`: it is not UTF-8."""
+    """Read a configuration file as text, without a byte order mark and with Unix line ends.
+
+    Raises the errors of `read_bytes`, and `UnicodeDecodeError` if the file is not UTF-8.
+    """
     return plain(read_bytes(path).decode())
 
 
 def plain(text: str) -> str:
-    """Without a byte order mark, and with plain line ends."""
+    """Return the text without a byte order mark, and with Unix line ends."""
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def parse(text: str) -> dict[str, Any]:
-    """The tables of a TOML text.
+    """Parse a TOML text, within the limit on nesting.
 
     Raises:
         ValueError: it is not TOML, or nested too deeply.
@@ -71,7 +75,7 @@ def parse(text: str) -> dict[str, Any]:
 
 
 def stray_key_hint(path: Path, *, key: str | None = None, line: int | None = None) -> str | None:
-    """A hint if that key of `haop.toml`, or the one on that line, was uncommented without the header of its table."""
+    """Return a hint if `key`, or the key on `line`, was uncommented in `haop.toml` without its table's header."""
     with suppress(OSError, ValueError):
         text = read_text(path)
         for found in _STRAY_KEY.finditer(text):

@@ -124,7 +124,7 @@ class ImageLayout:
 
 
 def layout(postgres: int, *, adopted: bool = False) -> ImageLayout:
-    """The layout of a major version.
+    """Return the mount point and the data directory in the official image of a major version.
 
     An adopted cluster keeps its data where the original service does not look for them: if that service is started
     again, two servers in one data directory would destroy it.
@@ -160,7 +160,7 @@ class GuardSpec:
 
 
 def notifies(top: Table, *, has_keys: bool) -> bool:
-    """Whether `haop.toml` has `[notify]`. It has keys only over several hosts, where it is a sidecar.
+    """Return whether `haop.toml` has `[notify]`. It has keys only over several hosts, where it is a sidecar.
 
     Raises:
         SpecError: the table has a key, or [monitoring] is there, too.
@@ -189,13 +189,13 @@ class Compatibility:
         return spec
 
     def event(self, document: Mapping[str, Any]) -> Mapping[str, Any]:
-        """The JSON document of an event, with its former name if that is asked for."""
+        """Return the JSON document of an event, with its former name if that is asked for."""
         former = FORMER_EVENTS.get((document["action"], document["outcome"]), {}) if self.former_event_names else {}
         return {**document, **former}
 
 
 def parameters_from(table: Table) -> dict[str, str]:
-    """`[postgres.parameters]`, as PostgreSQL writes the values.
+    """Parse `[postgres.parameters]` into values in PostgreSQL's notation.
 
     Raises:
         SpecError: a name or a value cannot be used.
@@ -226,7 +226,10 @@ def _wal_level(table: Table, key: str, value: object) -> str:
 
 
 def _flattened(values: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
-    """The keys with their dots: TOML reads an unquoted `pg_stat_statements.track` as a key of a subtable."""
+    """Yield the values of nested tables with dotted keys.
+
+    TOML reads an unquoted `pg_stat_statements.track` as a key of a subtable.
+    """
     for key, value in values.items():
         if isinstance(value, dict):
             yield from _flattened(value, f"{prefix}{key}.")
@@ -235,7 +238,9 @@ def _flattened(values: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[st
 
 
 def _in_postgres_units(name: str, value: str) -> str:
-    """A size or a duration that PostgreSQL would refuse, in its units. PostgreSQL judges all other values.
+    """Convert a size or duration that PostgreSQL would refuse to PostgreSQL's units.
+
+    PostgreSQL judges all other values.
 
     >>> _in_postgres_units("work_mem", "10mb"), _in_postgres_units("lock_timeout", "2 minutes")
     ('10240kB', '120000ms')
@@ -251,7 +256,7 @@ def _in_postgres_units(name: str, value: str) -> str:
 
 
 def max_connections(parameters: Mapping[str, str]) -> int:
-    """The `max_connections` of each server."""
+    """Return the `max_connections` of each server."""
     return _number(parameters, "max_connections", 100)
 
 

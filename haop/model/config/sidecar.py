@@ -69,7 +69,7 @@ class Sidecar:
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
-        """Validate its table; None if the table disables it.
+        """Parse the sidecar's table of `haop.toml`; None if the table disables the sidecar.
 
         Args:
             table: the table of its name; empty if `haop.toml` has none.
@@ -82,24 +82,27 @@ class Sidecar:
 
     @classmethod
     def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
-        """The default that `haop init` writes to `haop.toml`; None if it adds none."""
+        """Return the default sidecar that `haop init` writes to `haop.toml`; None if it adds none of this kind."""
         return None
 
     @classmethod
     def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
-        """In place of `from_table` for the table `[endpoint]` over several hosts, which has a former name, too."""
+        """Build the sidecar from the parsed `[endpoint]` of a cluster over several hosts.
+
+        This replaces `from_table`, because that table has a former name, too.
+        """
         raise NotImplementedError
 
     def on(self, host: str) -> Self:
-        """The instance on that host, for a sidecar that runs on each host."""
+        """Return the instance on that host, for a sidecar that runs on each host."""
         raise NotImplementedError
 
     def standbys(self, hosts: Sequence[str]) -> Mapping[str, "Sidecar"]:
-        """By name, the instances on some of these other hosts, which go on if its own host is lost."""
+        """Return the sidecar's standby instances on some of `hosts`, by name; they go on if its own host is lost."""
         return {}
 
     def service(self, context: SidecarContext) -> Service:
-        """The service to run.
+        """Return the definition of the service that runs this sidecar.
 
         Raises:
             BadConfiguration: a secret is missing, or cannot be used.

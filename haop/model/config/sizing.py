@@ -12,7 +12,7 @@ _SMALLEST = 32 * _MB  # two WAL segments, the least that PostgreSQL accepts as m
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What the nodes of a machine share, in bytes."""
+    """The memory and disk space that the nodes of a machine share, in bytes."""
 
     memory: int
     free_disk: int | None  # None: the disk cannot be seen from here, as with Docker Desktop
@@ -36,7 +36,7 @@ _RULES = {
 
 
 def for_machine(machine: Machine, nodes: int) -> dict[str, str]:
-    """The settings of each of so many nodes on one machine.
+    """Return the memory and WAL settings for each node, when `nodes` nodes share the machine.
 
     >>> for_machine(Machine(16 * _GB, None), nodes=2)
     {'shared_buffers': '2GB'}
@@ -50,7 +50,7 @@ def for_machine(machine: Machine, nodes: int) -> dict[str, str]:
 
 
 def sizing_from(table: Table) -> Mapping[str, str]:
-    """`[postgres.sizing]`, as PostgreSQL writes the values.
+    """Parse `[postgres.sizing]` into values in PostgreSQL's notation.
 
     Raises:
         SpecError: a key is unknown, or its value is no size.

@@ -89,7 +89,7 @@ class NodeSpec:
 
 
 def slot_of(node: str) -> str:
-    """The slot of a node of that name, even if haop.toml no longer names it.
+    """Return the name of a node's replication slot, even if haop.toml no longer names the node.
 
     >>> slot_of("db-3")
     'db_3'
@@ -154,7 +154,7 @@ class ClusterSpec:
     whole: "ClusterSpec | None" = None  # of a follower: the cluster that it becomes
 
     def as_follower(self) -> Self:
-        """What runs while the cluster follows another machine: the first node, and the sidecars that watch or serve."""
+        """Return the specification that a follower runs: the first node, and the sidecars that watch or serve."""
         return replace(
             self,
             whole=self,
@@ -182,7 +182,10 @@ class ClusterSpec:
         return LINK in self.sidecars
 
     def host_of(self, service: str) -> str:
-        """The host of a service. A node names its host, sidecars share one, other services have it in their name."""
+        """Return the host of a service.
+
+        A node names its host, sidecars share one, other services have it in their name.
+        """
         hosts = {node.name: node.host for node in self.nodes}
         if self.hosts and (found := self.sidecars.get(service)):
             if found.per_host or (found.may_have_own_host and found.host):
@@ -287,11 +290,13 @@ class ClusterSpec:
         return DatabaseSpec(self.database, self.owner, self.extensions), *self.databases
 
     def password_key(self, role: str) -> str:
-        """The key of `.env` with the password of the owner, or of a further role."""
+        """Return the key of `.env` with the password of the owner, or of a further role."""
         return "DATABASE_PASSWORD" if role == self.owner else password_key(role)
 
     def database_and_role(self, database: str | None, role: str | None) -> tuple[str, str]:
-        """Complete the choice of a command: a database's role is its owner, a role's database the first that it owns.
+        """Return the database and the role for a command, with a default for whichever is not given.
+
+        A database's role is its owner, and a role's database is the first that it owns.
 
         Where there is none, it is the application's.
         """
@@ -299,7 +304,7 @@ class ClusterSpec:
         return database, role or next((each.owner for each in self.databases if each.name == database), self.owner)
 
     def node(self, name: str) -> NodeSpec:
-        """The node of that name.
+        """Return the node of that name.
 
         Raises:
             KeyError: there is none.
@@ -385,17 +390,17 @@ class ClusterSpec:
 
 
 def node_image(spec: ClusterSpec) -> str:
-    """The image of the nodes: `compose.image`, or the official one."""
+    """Return the image of the nodes: `compose.image`, or the official one."""
     return spec.compose.image or f"postgres:{spec.postgres}"
 
 
 def platform_of(spec: ClusterSpec, image: str | None) -> str | None:
-    """The platform for which to pull an image; None: the machine's."""
+    """Return the platform for which to pull an image; None: the machine's."""
     return spec.compose.platform if image == node_image(spec) else None
 
 
 def upgrade_hint(found: str, wanted: int) -> str:
-    """The end of a hint, if `haop.toml` names a newer version than that of the data.
+    """Return a hint's suffix that suggests `haop upgrade`, if `haop.toml` names a newer version than the data have.
 
     >>> upgrade_hint("17", 18), upgrade_hint("18", 17)
     ('; then: haop upgrade --to 18', '')
@@ -428,7 +433,7 @@ def _nodes(top: Table, hosts_spec: HostsSpec) -> tuple[NodeSpec, ...]:
 
 
 def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_spec: HostsSpec) -> dict[str, Sidecar]:
-    """The sidecars in `haop.toml`."""
+    """Return the sidecars in `haop.toml`."""
     found: dict[str, Sidecar] = {}
     for kind in kinds:
         table = kind.table or kind.name
@@ -460,7 +465,7 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
 
 
 def _shared_host(sidecars: Iterable[Sidecar], hosts_spec: HostsSpec) -> str:
-    """The host of the sidecars that run together."""
+    """Return the host of the sidecars that run together."""
     wanted = (each.host for each in sidecars if not (each.per_host or each.may_have_own_host))
     return next(filter(None, wanted), hosts_spec.machines[0].name)
 
@@ -479,7 +484,7 @@ def _check_engine(engine: str, runtime: str) -> None:
 
 
 def _check_notifier(spec: ClusterSpec) -> None:
-    """[notify] and [monitoring] need the guard or the watcher."""
+    """Check that the guard or the watcher is enabled if `[notify]` or `[monitoring]` is."""
     watches, key = (spec.hosts.watch, "patroni.watch") if spec.hosts else (spec.guard.enabled, "guard.enabled")
     watcher = "watcher" if spec.hosts else "guard"
     for table, given in (("notify", spec.notify), ("monitoring", "monitoring" in spec.sidecars)):

@@ -24,7 +24,7 @@ class SpecError(ValueError):
 
 
 def nearest(word: str, known: Collection[str]) -> str:
-    """A suggestion of the known word nearest to a mistyped one, or nothing.
+    """Return a "did you mean" suffix with the known word nearest to a mistyped word, or an empty string.
 
     >>> nearest("durabilty", ["durability", "engine"])
     "; did you mean 'durability'?"
@@ -43,31 +43,31 @@ class Table:
         self._known: list[str] = []
 
     def key(self, name: str) -> str:
-        """The full key, such as `cluster.name`."""
+        """Return the full key, such as `cluster.name`."""
         return f"{self.path}.{name}" if self.path else name
 
     def close(self) -> None:
-        """Report the first unknown key."""
+        """Raise `SpecError` for the first key of the table that nothing has read."""
         for name in self.values:
             if name not in self._known:
                 raise SpecError(self.key(name), f"unknown key{nearest(name, self._known)}")
 
     def table(self, name: str, *, required: bool = True) -> "Table":
-        """A subtable."""
+        """Read the key `name` as a subtable."""
         value = self._take(name, {} if not required else None, "a table")
         if not isinstance(value, dict):
             raise SpecError(self.key(name), "expected a table")
         return Table(self.key(name), value, over_hosts=self.over_hosts)
 
     def tables(self, name: str, *, required: bool = True) -> list["Table"]:
-        """An array of tables."""
+        """Read the key `name` as an array of tables."""
         value = self._take(name, None if required else [], "[[nodes]] tables")
         if not isinstance(value, list) or not all(isinstance(item, dict) for item in value):
             raise SpecError(self.key(name), f"expected [[{name}]] tables")
         return [Table(f"{name}[{index}]", item) for index, item in enumerate(value)]
 
     def name(self, name: str, shape: re.Pattern[str], expected: str) -> str:
-        """A name of that shape that PostgreSQL does not reserve."""
+        """Read a key as a name that matches `shape` and that PostgreSQL does not reserve."""
         value = self._take(name, None, "a name")
         if not isinstance(value, str) or not shape.fullmatch(value):
             raise SpecError(self.key(name), f"expected a name ({expected}), not {value!r}")
@@ -79,21 +79,24 @@ class Table:
         return value
 
     def text(self, name: str, default: str | None) -> str | None:
-        """A non-empty string, or None."""
+        """Read a key as a non-empty string; `default` if the key is missing."""
         value = self._take(name, default, "a string", optional=True)
         if value is not None and (not isinstance(value, str) or not value):
             raise SpecError(self.key(name), f"expected a non-empty string, not {value!r}")
         return value
 
     def matching(self, name: str, shape: re.Pattern[str], expected: str) -> str | None:
-        """A string of that shape, or None."""
+        """Read a key as a string that matches `shape`; None if the key is missing."""
         value = self.text(name, None)
         if value is not None and not shape.fullmatch(value):
             raise SpecError(self.key(name), f"expected {expected}, not {value!r}")
         return value
 
     def folder(self, name: str, shape: re.Pattern[str], expected: str, *, on_host: bool = False) -> str | None:
-        """A path of that shape, in which `~` is the home folder; or None. `on_host`: it is where the service runs."""
+        """Read a key as a path that matches `shape`, with `~` for the home folder; None if the key is missing.
+
+        With `on_host`, the path is on the host that runs the service.
+        """
         if (value := self.text(name, None)) is None:
             return None
         if on_host and self.over_hosts and value.startswith("~"):
@@ -104,7 +107,7 @@ class Table:
         return path
 
     def choice(self, name: str, choices: tuple[Any, ...], default: Any = None) -> Any:
-        """One of the given values, in any case, with or without quotes."""
+        """Read a key as one of `choices`, in any case, with or without quotes."""
         value = self._take(name, default, "one of " + ", ".join(map(str, choices)))
         for choice in choices:
             if not isinstance(value, bool) and (choice == value or str(choice) == str(value).strip().lower()):
@@ -112,7 +115,7 @@ class Table:
         raise SpecError(self.key(name), f"expected {_one_of(choices)}, not {value!r}")
 
     def integer(self, name: str, *, at_least: int, at_most: int | None = None, default: int | None = None) -> int:
-        """A whole number within limits."""
+        """Read a key as a whole number within limits."""
         value = _unquoted(self._take(name, default, "a whole number"))
         in_range = type(value) is int and at_least <= value and (at_most is None or value <= at_most)
         if not in_range:
@@ -121,33 +124,33 @@ class Table:
         return int(value)
 
     def number(self, name: str) -> float | None:
-        """A number greater than 0, or None."""
+        """Read a key as a number greater than 0; None if the key is missing."""
         value = _unquoted(self._take(name, None, "a number", optional=True))
         if value is not None and (type(value) not in {int, float} or value <= 0):
             raise SpecError(self.key(name), f"expected a number greater than 0, not {value!r}")
         return None if value is None else float(value)
 
     def flag(self, name: str, *, default: bool) -> bool:
-        """True or false."""
+        """Read a key as a boolean."""
         value = self._take(name, default, "true or false")
         if (flag := _FLAGS.get(str(value).strip().lower())) is None:
             raise SpecError(self.key(name), f"expected true or false, not {value!r}")
         return flag
 
     def texts(self, name: str) -> tuple[str, ...]:
-        """A list of strings; empty if missing."""
+        """Read a key as a list of strings; empty if the key is missing."""
         value = self._take(name, [], "a list of strings")
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
             raise SpecError(self.key(name), 'expected a list of strings such as ["one", "two"]')
         return tuple(value)
 
     def duration(self, name: str, default: float) -> float:
-        """A duration such as `5s`, in seconds."""
+        """Read a key as a duration such as `5s`, and return seconds."""
         value = self._take(name, default, "a duration")
         return float(value) if value is default else self._read(name, parse_duration, value)
 
     def size(self, name: str, default: int, *, at_least: int) -> int:
-        """A size such as `10MB`, in bytes."""
+        """Read a key as a size such as `10MB`, and return bytes."""
         value = self._take(name, default, "a size")
         if value is default:
             return int(default)
@@ -157,7 +160,7 @@ class Table:
         return size
 
     def size_text(self, name: str, native: re.Pattern[str], *, per_second: bool = False) -> str | None:
-        """A size for Docker or rclone, or None.
+        """Read a key as a size in the notation of Docker or rclone; None if the key is missing.
 
         The program's `native` form stays as it is: another spelling of it would make the containers outdated.
         """
@@ -168,7 +171,7 @@ class Table:
         return f"{-(-size // 1024)}k"
 
     def times_of_day(self, name: str, default: str) -> tuple[str, ...]:
-        """One time of day in UTC or a list of them, each as `03:00`."""
+        """Read a key as one or more times of day in UTC, and return each in the form `03:00`."""
         value = self._take(name, default, "times of day")
         values = value if isinstance(value, list) else [value]
         texts = [str(each) for each in values]
@@ -192,7 +195,7 @@ class Table:
 
 
 def _unquoted(value: Any) -> Any:
-    """The number, if the value is one in quotes."""
+    """Convert a quoted number to a number; return any other value unchanged."""
     if isinstance(value, str) and (match := _QUOTED_NUMBER.fullmatch(value.strip())):
         return float(match[0]) if match[1] else int(match[0])
     return value
