@@ -25,8 +25,9 @@ class DockerResource(NamedTuple):
 def describe(resources: Collection[DockerResource]) -> str:
     """Return the names of Docker resources, grouped by kind, for a message.
 
-    >>> describe([DockerResource(Kind.CONTAINER, "b"), DockerResource(Kind.CONTAINER, "a"), DockerResource(Kind.VOLUME,
-    "data")]) 'the volume data and the containers a, b'
+    >>> containers = [DockerResource(Kind.CONTAINER, name) for name in ("b", "a")]
+    >>> describe([*containers, DockerResource(Kind.VOLUME, "data")])
+    'the volume data and the containers a, b'
     """
     groups = []
     for kind in Kind:
