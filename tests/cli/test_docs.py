@@ -6,6 +6,7 @@ import json
 import re
 import runpy
 import shlex
+import tomllib
 from collections.abc import Iterator
 from copy import deepcopy
 from functools import cache
@@ -244,6 +245,13 @@ def test_paths_and_names_in_a_page_exist(page: Path) -> None:
 )  # fmt: skip
 def test_unknown_path_or_name_is_detected(text: str) -> None:
     assert [*unknown(text)]
+
+
+def test_architecture_page_draws_the_layers_that_the_linter_checks() -> None:
+    drawing = (DOCS / "architecture.md").read_text().split("## Layers")[1].split("```")[1]
+    drawn = [line[len("commands") :].split() for line in drawing.splitlines()[1:] if line]
+    contract = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"][0]
+    assert [["__main__"], *drawn] == [layer.split(" | ") for layer in contract["layers"]]
 
 
 def test_architecture_page_names_every_package() -> None:

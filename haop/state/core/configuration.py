@@ -142,7 +142,7 @@ ADOPTION = Record(
 )
 ORIGINAL_COMPOSE_FILE = Entry(
     "*.before-haop",
-    about="A Compose file as it was before haop appended its override.",
+    about="A Compose file as it was before the override was appended.",
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,
     secret=True,

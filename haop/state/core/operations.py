@@ -22,7 +22,7 @@ UPGRADE_BEGUN = Record(
 DRILLS = Entry("drills", about="The results of drills.", kind=Kind.FOLDER, deleted=Deleted.BY_USER, linked=True)
 SALVAGE = Entry(
     "salvage",
-    about="WAL that a rewind or a rebuild has discarded; see `haop salvage`.",
+    about="WAL that a rewind or a rebuild has discarded; see `haop salvage list`.",
     kind=Kind.TREE,
     deleted=Deleted.BY_USER,
     secret=True,
