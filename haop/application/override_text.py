@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from haop.application import legacy_override, yaml_compose
-from haop.application.markers import BEGIN, BYTE_ORDER_MARK, END
+from haop.application.markers import BEGIN, BYTE_ORDER_MARK
 from haop.application.yaml_nodes import YamlError
 from haop.application.yaml_text import KeyPath, YamlText, dumps
 from haop.endpoint import adopted_service
@@ -158,7 +158,7 @@ def _edited(text: str, edit: Callable[[YamlText, KeyPath], None]) -> str:
     except YamlError as error:
         raise Refused(
             f"cannot update the override that begins with '{BEGIN}' in your Compose file: {error}",
-            hint=f"correct it or take back your last edit between that line and '{END}'; then repeat the command",
+            hint="correct the override, or take back your last edit of it; then repeat the command",
         ) from error
     return yaml.text
 

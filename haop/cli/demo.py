@@ -15,7 +15,6 @@ import typer
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
 from haop.cli.output import Result, show, styled
-from haop.drills.records import DRILL_PAGE
 from haop.errors import Degraded, Refused
 from haop.model.config.deployment import DEPLOYMENTS
 
@@ -97,6 +96,7 @@ def _finish(start_step: Callable[[str], typer.Context], folder: Path, page: Path
 
 def _save_page(folder: Path) -> Path | None:
     """Copy the drill's page out of the project: to the working folder, or else to the temporary directory."""
+    from haop.drills.records import DRILL_PAGE
     from haop.system import state_file
 
     for page in folder.glob(DRILL_PAGE.in_project):

@@ -21,8 +21,10 @@ class ImageHistory:
         """Return whether only haop's steps follow those of `base`. Its layers alone also match an image in between.
 
         >>> built = ImageHistory(("a", "b", "c"), ("ADD", "RUN apt-get", "USER 0", "RUN pip"))
-        >>> built.is_built_on(ImageHistory(("a", "b"), ("ADD", "RUN apt-get"))), built.is_built_on(ImageHistory(("a",),
-        ("ADD",))) (True, False)
+        >>> built.is_built_on(ImageHistory(("a", "b"), ("ADD", "RUN apt-get")))
+        True
+        >>> built.is_built_on(ImageHistory(("a",), ("ADD",)))
+        False
         """
         start = max((number for number, step in enumerate(self.steps) if step.endswith(_FIRST_STEP)), default=0)
         return self.steps[:start] == base.steps and self.layers[: len(base.layers)] == base.layers

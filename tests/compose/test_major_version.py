@@ -4,7 +4,8 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.model.service import State
-from haop.project import load_folder, records
+from haop.project import load_folder
+from haop.state.core.configuration import DATA_VERSION
 from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_bad_input import edit
@@ -68,7 +69,7 @@ def test_a_cluster_that_was_created_with_another_major_version_keeps_its_data(fo
                 f"mkdir -p 18; mv {places[actual]} {places[declared]}; echo note >{places[declared]}.note",
             )
         shop.project.applied.unlink()  # that haop kept neither of these
-        (shop.project.records / records.DATA_VERSION).unlink()
+        DATA_VERSION.path(shop.project).unlink()
         declare(shop, declared, f"postgres:{actual}")
         for command in (["up"], ["restart", "--yes"], ["rebuild", "db2", "--yes"], ["switchover", "--yes"]):
             done = haop("-C", "shop", *command)

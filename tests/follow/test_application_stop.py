@@ -216,6 +216,6 @@ def test_printed_command_starts_what_ran(project, docker, monkeypatch, *, ran, h
     docker.found["db"] = container("db", health=health)
     monkeypatch.setattr(services, "compose_command", lambda _lines: "docker compose up")
     monkeypatch.setattr(services.override_file, "is_written", lambda _lines: True)
-    monkeypatch.setattr(services.adopted_service, "service_names", lambda _project: ["db", "job", "web"])
-    monkeypatch.setattr(services.adopted_service, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
+    monkeypatch.setattr(services.compose_project, "service_names", lambda _project: ["db", "job", "web"])
+    monkeypatch.setattr(services.compose_project, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
     assert services.Services(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"

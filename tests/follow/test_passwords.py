@@ -62,7 +62,7 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
         stored.write(tmp_path, PEER_FILES, files(password))
     if held:
         (tmp_path / "secrets").mkdir()
-        (tmp_path / HELD_PASSWORDS).write_text(json.dumps({"shop": held}))
+        HELD_PASSWORDS.write(tmp_path, {"shop": held})
         (tmp_path / AGREED_PASSWORDS).write_text(json.dumps({"shop": env[0]}))
     cluster = passwords.reconcile(adopted(tmp_path, env[-1]), None)
     for may_set in (True, False, True):

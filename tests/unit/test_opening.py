@@ -1,6 +1,5 @@
 """Which cluster a folder stands for, and which configuration and records it gets. No server runs."""
 
-import json
 import shutil
 from functools import partial
 
@@ -28,7 +27,7 @@ from haop.project import (
 from haop.state import directory
 from haop.state.core import pairing
 from haop.state.core.move import Departure
-from haop.state.core.pairing import LINK_FOLDER, PEER_FILES, Pairing, Stage
+from haop.state.core.pairing import PEER_FILES, Pairing, Stage
 
 TOML = """[cluster]
 name = "{name}"
@@ -137,7 +136,7 @@ def test_copy_with_another_name_does_not_act_on_the_original(started, folder):
 def test_follower_ignores_the_files_of_its_source(started, knows_folder):
     project, theirs = load(started("second", "[follow]\n")), files("first", "id-first")
     pairing.write(project.records, Pairing(stage=Stage.FOLLOWER, peer="first"))
-    (LINK_FOLDER.path(project.records) / PEER_FILES).write_text(json.dumps(theirs))
+    PEER_FILES.write(project, theirs)
     if not knows_folder:
         project_folder.remember(project, None)
     overwrite(project.root, theirs)

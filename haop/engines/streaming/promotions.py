@@ -124,14 +124,17 @@ class Promotions:
         return self._data.has_file(node, _WAL / f"{timeline:08X}.history")
 
     def _last_primary(self) -> str | None:
-        return LAST_PRIMARY.read_if_intact(self._project)
+        return self._text(LAST_PRIMARY)
 
     def _read(self) -> _Promotion:
         try:
-            number, *words = (LAST_PROMOTION.read(self._project) or "").split()
+            number, *words = (self._text(LAST_PROMOTION) or "").split()
             return _Promotion(int(number), words[0] if words else None, _WITHDRAWN in words[1:])
-        except (OSError, ValueError):
+        except ValueError:
             return _Promotion()
+
+    def _text(self, record: Record[str]) -> str | None:
+        return record.read_if_intact(self._project)
 
     def _write(self, record: Record[str], content: str) -> None:
         try:

@@ -12,6 +12,7 @@ from pathlib import Path
 from haop.model.service import Service
 from haop.project import Project, applied
 from haop.project.applied import Files
+from haop.state import declarations
 from haop.state.core.passwords import SECRETS_FOLDER
 from haop.state.core.runtimes import BUNDLE, BUNDLE_VARIABLES, SERVICE_SECRETS
 from haop.system import package, state_file
@@ -44,9 +45,9 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
     for service in services.values():
         _write_secrets(SERVICE_SECRETS.named(service.name).path(project), service)
         if project.placement.no_home:  # else apply.sh creates it
-            for name in service.folders:
-                (project.dot_haop / name).mkdir(exist_ok=True)
-                (project.dot_haop / name).chmod(0o755)  # whatever the umask is: the container's user is another one
+            for entry in (each for each in declarations.entries() if each.name in service.folders):
+                entry.path(project.dot_haop).mkdir(exist_ok=True)
+                entry.path(project.dot_haop).chmod(0o755)  # whatever the umask is: the container's user is another one
     content = _pack(_files_by_folder(project, hba))
     scripts = project.spec.compose.init_scripts
     variables = {

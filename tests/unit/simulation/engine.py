@@ -247,14 +247,15 @@ class Machine:
 
 
 class PromotionsInMemory(Promotions):
-    _path = _last = None
-
     def __init__(self, data, nodes) -> None:
         super().__init__(None, data, nodes)
-        self._path, self._last = SimpleNamespace(read_text=lambda **_: ""), SimpleNamespace(read_text=lambda **_: "")
+        self._texts = {}
 
-    def _write(self, path, content) -> None:
-        path.read_text = lambda **_: content
+    def _text(self, record):
+        return self._texts.get(record.name)
+
+    def _write(self, record, content) -> None:
+        self._texts[record.name] = content
 
 
 class InOrder(nullcontext):
