@@ -1,5 +1,7 @@
 """The Compose project of the user's application. The adoption, the follower, the move and the doctor use it.
 
+Begin with `compose_project` and `override`.
+
 Any Compose project, whether its database is adopted or not:
 
 - `compose_project` describes it, and runs `docker compose` for it. `start_scripts` finds the files that start it.

@@ -59,7 +59,7 @@ class Account:
     """A role that gets its password from `.env`; created as a superuser if it is missing."""
 
     name: str
-    made: bool
+    made: bool  # the adoption creates the role
     password_key: str  # its key in .env
 
 
@@ -77,18 +77,18 @@ class Dump:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AdoptionRecord:
-    """The progress of an adoption, stored as `adopt.json` among the records. It contains no password."""
+    """The progress of an adoption, stored as `adopt.json` in the state directory. It contains no password."""
 
     container: str
     id: str
-    taken: AdoptedVolume
+    taken: AdoptedVolume  # the old container's data volume
     accounts: tuple[Account, ...]
-    undo: tuple[str, ...]
+    undo: tuple[str, ...]  # the shell commands that revert the adoption
     override: Override | None = None  # only for an in-place adoption
     dump: Dump | None = None
     postgres: int | None = None  # the cluster's first version; older releases did not record it
-    image: str = ""  # of the old container, as the user wrote it; the same
-    restart_policy: str | None = None  # of the old container; the same
+    image: str = ""  # of the old container, as the user wrote it; older releases did not record it
+    restart_policy: str | None = None  # of the old container; older releases did not record it
     is_marked: bool = False  # see `haop.adoption.placeholder_volume`
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
@@ -98,7 +98,7 @@ class AdoptionRecord:
 
     @classmethod
     def read(cls, folder: Path) -> Self | None:
-        """The record of a project; None if the project was not adopted. Raises `Damaged`."""
+        """Return the project's adoption record; None if its cluster was not adopted. Raises `Damaged`."""
         return ADOPTION.typed(cls).read(folders_of(folder))
 
     @classmethod
@@ -114,7 +114,7 @@ class AdoptionRecord:
 
     @property
     def returned(self) -> AdoptedVolume:
-        """Where the single container has its data after --undo."""
+        """The volume and path at which the single container has its data after --undo."""
         return self.destination or self.taken
 
     @property
@@ -149,5 +149,5 @@ class AdoptionRecord:
 
 
 def path(folder: Path) -> Path:
-    """The path of the record of a project's cluster."""
+    """Return the path of the project's `adopt.json`."""
     return ADOPTION.path(folders_of(folder))

@@ -52,8 +52,10 @@ def service(project: ComposeProject, name: str) -> dict[str, Any]:
 def mounts(merged: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
     """Return the mounts of a service in a merged configuration, with Docker's names of the volumes."""
     names = {key: volume["name"] for key, volume in merged.get("volumes", {}).items()}
-    own = merged["services"][name].get("volumes", ())
-    return [{**mount, "source": names[mount["source"]]} if mount.get("source") in names else mount for mount in own]
+    declared = merged["services"][name].get("volumes", ())
+    return [
+        {**mount, "source": names[mount["source"]]} if mount.get("source") in names else mount for mount in declared
+    ]
 
 
 def default_name(project: ComposeProject) -> str:

@@ -41,39 +41,40 @@ def containers_of(docker: Containers, site: Site) -> list[dict[str, Any]]:
 
 
 def find(
-    stack: DeclaredProject, site: Site, limit: MountLimits, containers: Sequence[Mapping[str, Any]]
+    declared: DeclaredProject, site: Site, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
 ) -> tuple[tuple[DataMount, ...], dict[str, str]]:
-    """Return the mounts that can be copied, with the Compose folder; and the others by name, each with the reason."""
+    """Return the mounts that file sync can copy, including the Compose folder, and the reason for each omitted one."""
     by_location: dict[str, DataMount] = {}
     omitted: dict[str, str] = {}
     rest = []
-    sockets = {each.source for each in stack.mounts if each.target in _SOCKETS}
-    for mount in (DeclaredMount(service="", target="", source=COMPOSE_FOLDER), *stack.mounts):
-        source = limit.bound.get(site.locate(mount.source), mount.source)
+    sockets = {each.source for each in declared.mounts if each.target in _SOCKETS}
+    for mount in (DeclaredMount(service="", target="", source=COMPOSE_FOLDER), *declared.mounts):
+        source = limits.bound.get(site.locate(mount.source), mount.source)
         location = site.real(source)
-        if why := _why_not(mount, location, limit):
-            omitted[mount.name] = why
+        if reason := _omission_reason(mount, location, limits):
+            omitted[mount.name] = reason
         elif mount.source in sockets:
             omitted[mount.name] = Omission.DATABASE_SOCKET
         elif mount.is_file or _is_file(location):
             rest.append((mount.name, location, Omission.SINGLE_FILE))
-        elif mount.service and mount.service not in stack.services:
+        elif mount.service and mount.service not in declared.services:
             rest.append((mount.name, location, Omission.ONLY_DATABASE))
         else:
-            new = DataMount(mount=mount, location=location, leads_to=_behind_links(source, limit.folder))
+            new = DataMount(mount=mount, location=location, leads_to=_resolve_links(source, limits.folder))
             known = by_location.get(location, new)
             by_location[location] = replace(
                 known, services=(*known.services, mount.service), is_private=is_private(location)
             )
             if known.leads_to != new.leads_to:
                 omitted[mount.name] = f"the same as {known.mount.name}, which is copied"
-    for name, location, why in (*rest, *_undeclared(stack, site, limit, containers)):
+    for name, location, reason in (*rest, *_undeclared_mounts(declared, site, limits, containers)):
         if not any(is_in(location, each) for each in by_location):
-            omitted.setdefault(name, why)
+            omitted.setdefault(name, reason)
     return tuple(by_location.values()), omitted
 
 
 def is_anonymous(volume: str) -> bool:
+    """Return whether Docker has generated the volume's name."""
     return bool(re.fullmatch(r"[0-9a-f]{64}", volume))
 
 
@@ -83,7 +84,7 @@ def is_private(location: str) -> bool:
     return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
 
 
-def _why_not(mount: DeclaredMount, location: str, limit: MountLimits) -> str | None:
+def _omission_reason(mount: DeclaredMount, location: str, limits: MountLimits) -> str | None:
     if not mount.source:
         return Omission.ANONYMOUS
     if mount.storage:
@@ -91,7 +92,7 @@ def _why_not(mount: DeclaredMount, location: str, limit: MountLimits) -> str | N
     with suppress(OSError):
         if location.startswith("/") and Path(location).is_socket():
             return Omission.SOCKET
-    return limit.why_not(location)
+    return limits.why_not(location)
 
 
 def _is_file(location: str) -> bool:
@@ -100,24 +101,24 @@ def _is_file(location: str) -> bool:
     return False
 
 
-def _undeclared(
-    stack: DeclaredProject, site: Site, limit: MountLimits, containers: Sequence[Mapping[str, Any]]
+def _undeclared_mounts(
+    declared: DeclaredProject, site: Site, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the name, location and reason of each mount that a container has, and the Compose files lack.
 
     An image may declare a volume, and a start may have had other files or variables.
     """
-    known = {site.real(each.volume or each.source) for each in stack.mounts}
+    known = {site.real(each.volume or each.source) for each in declared.mounts}
     for container in containers:
         for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
             location = mount.get("Name") or os.path.realpath(mount["Source"])
             if is_anonymous(location):
                 yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, Omission.ANONYMOUS
             elif container["State"] == "running" and location not in known and not _is_file(location):
-                yield location, location, limit.why_not(location) or Omission.UNDECLARED
+                yield location, location, limits.why_not(location) or Omission.UNDECLARED
 
 
-def _behind_links(source: str, folder: str) -> str:
+def _resolve_links(source: str, folder: str) -> str:
     """Return where a mount's source leads through the symbolic links in the Compose folder."""
     for _ in range(_MOST_LINKS):
         if not source.startswith("./"):

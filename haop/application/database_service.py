@@ -39,13 +39,13 @@ def update_override(cluster: Cluster, progress: Progress) -> bool:
     project = cluster.project
     if not ((override := override_record.override_of(project)) and (before := override_file.read(override))):
         return False
-    current = _updated(cluster, override, progress)
+    current = _write_current_override(cluster, override, progress)
     if current != override:
         override_record.save(project, current)
-    # A deployment may run from a new checkout each time, which has the lines as they were committed.
+    # A deployment may run from a new checkout each time, which has the override as it was committed.
     here = relocation.with_paths_in(project.root.parent, override, project.root.name)
     if here.file != override.file and override_file.named_folder(here) == project.root:
-        _updated(cluster, here, progress)
+        _write_current_override(cluster, here, progress)
     return current.text != before
 
 
@@ -69,18 +69,18 @@ def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None
 
     With `renews`, Compose also replaces a running container whose configuration has changed.
     """
-    state, name = AdoptionRecord.read(cluster.project.root), PrimaryEndpoint.name
-    if not (state and state.override and override_file.is_written(state.override)):
+    adoption, name = AdoptionRecord.read(cluster.project.root), PrimaryEndpoint.name
+    if not (adoption and adoption.override and override_file.is_written(adoption.override)):
         return
     if renews or cluster.runtime.state(name).state is not State.RUNNING:
         restore_files(cluster, progress)
         try:
-            _start_container(cluster, state.override, progress)
+            _start_container(cluster, adoption.override, progress)
         except CommandFailed:
-            # Not beforehand: new lines may need a pull or a build, and a promotion must not depend on a registry.
+            # Not beforehand: a new override may need a pull or a build, and a promotion must not depend on a registry.
             if not update_override(cluster, progress):
                 raise
-            _start_container(cluster, state.override, progress)
+            _start_container(cluster, adoption.override, progress)
 
 
 def restore_files(cluster: Cluster, progress: Progress) -> None:
@@ -89,22 +89,26 @@ def restore_files(cluster: Cluster, progress: Progress) -> None:
     if not identity.is_peer(project.records, identity.id_in(project.root)):
         return
     render.write_stack(cluster, progress)
-    if not ADOPTION.exists(project.records):  # 0.3.0 kept it only in the folder, and in the applied copy
+    if not ADOPTION.exists(project.records):  # 0.3.0 kept it in the project folder and applied configuration
         if not (content := cluster.runtime.applied_files().get(ADOPTION.in_project)):
             return
         ADOPTION.typed(bytes).write(project.records, content)
-    if (state := AdoptionRecord.read(project.root)) and state.override and override_file.is_written(state.override):
-        override_file.write(state.override)
+    if (
+        (adoption := AdoptionRecord.read(project.root))
+        and adoption.override
+        and override_file.is_written(adoption.override)
+    ):
+        override_file.write(adoption.override)
 
 
 def network(override: Override) -> str:
     """Return Docker's name of a network on which the application reaches the service."""
     found = compose_project.configuration(override.project, override.service)
-    own = (name for name in found["services"][override.service]["networks"] if name != override_text.NETWORK)
-    return str(found["networks"][next(own)]["name"])
+    networks = (name for name in found["services"][override.service]["networks"] if name != override_text.NETWORK)
+    return str(found["networks"][next(networks)]["name"])
 
 
-def _updated(cluster: Cluster, override: Override, progress: Progress) -> Override:
+def _write_current_override(cluster: Cluster, override: Override, progress: Progress) -> Override:
     current = override_refresh.current(cluster.project, override)
     if current.text != override_file.read(override):
         override_refresh.provide_volume(cluster, progress)

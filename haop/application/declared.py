@@ -1,4 +1,4 @@
-"""What an application's Compose files mount, in terms that are valid on each machine.
+"""Reads the services and mounts of an application's Compose files, in a form that is valid on every machine.
 
 A follower plans before it has these files. So paths stay relative to the folder or to the user's home, the
 project's name is a placeholder, and each machine puts in its own values.
@@ -24,6 +24,8 @@ _PROJECT_MARK = "haop-any-project"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeclaredMount:
+    """A volume, bind mount, secret or config of a service, as the Compose files declare it."""
+
     service: str
     target: str
     source: str  # Docker's name of a volume, or a path that begins with ".", "~" or "/"; "": an anonymous volume
@@ -40,6 +42,8 @@ class DeclaredMount:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeclaredProject:
+    """The services and mounts that the Compose files declare."""
+
     project: str  # `PROJECT` if Compose names it after its folder
     mounts: tuple[DeclaredMount, ...]
     services: Mapping[str, Mapping[str, Any]]  # the configurations of all but adopted databases
@@ -48,7 +52,7 @@ class DeclaredProject:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """The application on one machine."""
+    """The folder and the name of the application's Compose project on one machine."""
 
     folder: str
     project: str
@@ -58,10 +62,11 @@ class Site:
         return cls(project.folder, project.name)
 
     def named(self, text: str) -> str:
+        """Return the text with the Compose project's name in place of its placeholder."""
         return text.replace(PROJECT, self.project)
 
     def locate(self, source: str) -> str:
-        """What Compose makes of a mount's source here.
+        """Return the absolute path or the volume name that a mount's source has on this machine.
 
         >>> [Site("/srv/shop", "shop").locate(each) for each in (".", "../media", "/data", f"{PROJECT}_uploads")]
         ['/srv/shop', '/srv/media', '/data', 'shop_uploads']
@@ -74,7 +79,7 @@ class Site:
         return source
 
     def real(self, source: str) -> str:
-        """As `locate`, without symbolic links."""
+        """Return the path or the volume name of a mount's source on this machine, with symbolic links resolved."""
         location = self.locate(source)
         return os.path.realpath(location) if location.startswith("/") else location
 
@@ -103,13 +108,14 @@ def read(project: ComposeProject, database: str) -> DeclaredProject:
 
 
 def storage_of(driver: str | None, options: Mapping[str, str]) -> str | None:
-    """What keeps the files of a volume, unless that is a plain folder."""
+    """Return a volume's driver or file system type; None if the volume is a plain local folder."""
     if driver not in {None, "local"}:
         return driver
     return None if bound_folder(options) else options.get("type")
 
 
 def bound_folder(options: Mapping[str, str]) -> str | None:
+    """Return the host folder that a volume's driver options bind; None if they bind none."""
     return options.get("device") if re.search(r"(^|,)r?bind(,|$)", options.get("o", "")) else None
 
 
@@ -137,7 +143,7 @@ def _mounts(config: Mapping[str, Any], name: str, origins: PathOrigins) -> Itera
         if each["type"] == "bind":
             yield replace(mount, source=origins.portable(_unmarked(each["source"])))
         elif each["type"] == "volume" and each.get("source"):
-            yield _of_volume(mount, each["source"], config["volumes"][each["source"]], origins)
+            yield _volume_mount(mount, each["source"], config["volumes"][each["source"]], origins)
         elif each["type"] == "volume":
             yield mount
     for kind in ("secrets", "configs"):
@@ -148,7 +154,7 @@ def _mounts(config: Mapping[str, Any], name: str, origins: PathOrigins) -> Itera
                 )
 
 
-def _of_volume(mount: DeclaredMount, key: str, volume: Mapping[str, Any], origins: PathOrigins) -> DeclaredMount:
+def _volume_mount(mount: DeclaredMount, key: str, volume: Mapping[str, Any], origins: PathOrigins) -> DeclaredMount:
     name, options = _unmarked(volume["name"]), volume.get("driver_opts", {})
     device = bound_folder(options)
     return replace(

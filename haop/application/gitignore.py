@@ -1,4 +1,4 @@
-"""The `.gitignore` of haop's folder within an application's repository."""
+"""The `.gitignore` of the project folder within an application's repository."""
 
 import os
 from pathlib import Path
@@ -12,10 +12,14 @@ _IGNORES_ITSELF = f"# This file too: a checkout of an older commit would remove 
 
 
 def text(spec: ClusterSpec) -> str:
+    """Return the `.gitignore` for the project folder of an adopted service."""
     return rendering.project(spec)[NAME] + _IGNORES_ITSELF
 
 
 def provide(root: Path, spec: ClusterSpec) -> None:
-    """A clone lacks it, and may get its `.env` by hand."""
+    """Write the project folder's `.gitignore` if it is missing.
+
+    A git clone lacks the file, and may get its `.env` by hand.
+    """
     if not os.path.lexists(root / NAME):
         state_file.replace(root / NAME, text(spec), mode=0o644)

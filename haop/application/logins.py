@@ -1,4 +1,4 @@
-"""Whether the database accepts the passwords in an application's Compose configuration.
+"""Checks whether the database accepts the passwords in an application's Compose configuration.
 
 Passwords are compared with the stored verifiers: a follower has no route on which the application could log in.
 """
@@ -20,7 +20,7 @@ _PASSWORD_NAME = re.compile(
     r"(?i)(^|[_.])(db|database|datasource|pg|postgres(ql|db)?|sql)[_.-]*(pass(word|wd)?|pwd)(_+file)?$"
 )
 # The image reads these only for a new database, and an env_file often gives them to every service.
-_OF_THE_IMAGE = ("POSTGRES_PASSWORD", "POSTGRES_PASSWORD_FILE")
+_INITDB_VARIABLES = ("POSTGRES_PASSWORD", "POSTGRES_PASSWORD_FILE")
 _SECRET_BYTES = 4096
 # A password in a URL, or in a connection string of libpq, JDBC or .NET.
 _EMBEDDED = (re.compile(r"://[^:/@]*:(.+)@"), re.compile(r"(?i)\bpassword=([^\s;&]+)"))
@@ -36,7 +36,9 @@ class Login:
 
 
 def examine(config: Mapping[str, Any], database: str, verifiers: Mapping[str, str]) -> list[Login]:
-    """Empty if no password of the application was found, as when it has one in a file of its own format.
+    """Return the database logins in the services' configuration, each with whether its password is accepted.
+
+    The list is empty if no password was found, as when the application keeps it in a file of its own format.
 
     Args:
         config: the merged Compose configuration.
@@ -47,23 +49,23 @@ def examine(config: Mapping[str, Any], database: str, verifiers: Mapping[str, st
     others = {name: _variables(config, name) for name in services if name != database}
     found: list[Login] = []
     for name, variables in others.items():
-        if in_addresses := [*_in_addresses(name, variables, hosts, verifiers)]:
+        if in_addresses := [*_logins_in_addresses(name, variables, hosts, verifiers)]:
             found += in_addresses
         elif database in services[name].get("depends_on", ()) or _names_host(variables.values(), hosts):
-            found += _in_variables(name, variables, verifiers)
+            found += _logins_in_variables(name, variables, verifiers)
     if found:
         return found
     for name, variables in others.items():  # the variable may have any name
         for variable, value in variables.items():
-            if _is_accepted(password_candidates([value]), _of_named_roles(variables, verifiers)):
+            if _is_accepted(password_candidates([value]), _verifiers_of_named_roles(variables, verifiers)):
                 return [Login(name, variable, is_accepted=True)]
     # That the database's own variable is right says nothing of the application.
     own = {variable: value for variable, value in _variables(config, database).items() if value}
-    return [each for each in _in_variables(database, own, verifiers) if not each.is_accepted]
+    return [each for each in _logins_in_variables(database, own, verifiers) if not each.is_accepted]
 
 
 def password_candidates(values: Iterable[str]) -> Iterator[str]:
-    """The values of variables, and the passwords within them."""
+    """Yield each value, and any password that it contains as a URL or a connection string."""
     for value in values:
         yield value
         for embedded in (found[1] for pattern in _EMBEDDED if (found := pattern.search(value))):
@@ -83,14 +85,17 @@ def _names_host(values: Iterable[str], hosts: set[str]) -> bool:
 
 
 def _variables(config: Mapping[str, Any], name: str) -> dict[str, str]:
-    """With the service's secrets, and with the content in place of a file's name. Compose has read each env_file."""
+    """Return a service's variables and secrets, with a file's content in place of its name.
+
+    Compose has read each env_file already.
+    """
     service = config["services"][name]
     secrets = {}
     for secret in service.get("secrets", ()):
         declared = config["secrets"][secret["source"]]
         target = PurePosixPath("/run/secrets", secret.get("target") or secret["source"])
         if "file" in declared:
-            secrets[target] = _read(Path(declared["file"]))
+            secrets[target] = _read_secret(Path(declared["file"]))
         else:
             secrets[target] = os.environ.get(declared.get("environment", ""))
     variables = {target.name: content for target, content in secrets.items()}
@@ -102,21 +107,21 @@ def _variables(config: Mapping[str, Any], name: str) -> dict[str, str]:
         if path in secrets:
             value = secrets[path]
         elif "FILE" in variable.upper().split("_"):
-            value = _mounted(service, path)
+            value = _read_mounted_file(service, path)
         variables[variable] = value
     return {variable: value for variable, value in variables.items() if value is not None}
 
 
-def _mounted(service: Mapping[str, Any], path: PurePosixPath) -> str | None:
-    """None if the file is in a volume or in the image."""
+def _read_mounted_file(service: Mapping[str, Any], path: PurePosixPath) -> str | None:
+    """Return the content of a bind-mounted file; None if the file is unreadable, in a volume or in the image."""
     mounts = [mount for mount in service.get("volumes", ()) if path.is_relative_to(mount["target"])]
     nearest = max(mounts, key=lambda mount: len(mount["target"]), default=None)
     if not nearest or nearest["type"] != "bind":
         return None
-    return _read(Path(nearest["source"], path.relative_to(nearest["target"])))
+    return _read_secret(Path(nearest["source"], path.relative_to(nearest["target"])))
 
 
-def _read(path: Path) -> str | None:
+def _read_secret(path: Path) -> str | None:
     with suppress(OSError):  # it may belong to the application's user
         if path.is_file():
             with path.open(encoding="utf-8", errors="replace") as file:
@@ -124,7 +129,7 @@ def _read(path: Path) -> str | None:
     return None
 
 
-def _in_addresses(
+def _logins_in_addresses(
     service: str, variables: Mapping[str, str], hosts: set[str], verifiers: Mapping[str, str]
 ) -> Iterator[Login]:
     for variable, value in variables.items():
@@ -136,17 +141,23 @@ def _in_addresses(
             yield Login(service, variable, _is_accepted({password, unquote(password)}, verifiers))
 
 
-def _in_variables(service: str, variables: Mapping[str, str], verifiers: Mapping[str, str]) -> Iterator[Login]:
-    """One accepted password is enough: the others may be those of another database."""
+def _logins_in_variables(service: str, variables: Mapping[str, str], verifiers: Mapping[str, str]) -> Iterator[Login]:
+    """Yield one login for all of a service's variables that are named like a database password.
+
+    One accepted password is enough: the others may be those of another database.
+    """
     names = [name for name in variables if _PASSWORD_NAME.search(name)]
-    names = [name for name in names if name not in _OF_THE_IMAGE] or names
+    names = [name for name in names if name not in _INITDB_VARIABLES] or names
     if names:
         passwords = {variables[name] for name in names}
-        yield Login(service, ", ".join(names), _is_accepted(passwords, _of_named_roles(variables, verifiers)))
+        yield Login(service, ", ".join(names), _is_accepted(passwords, _verifiers_of_named_roles(variables, verifiers)))
 
 
-def _of_named_roles(variables: Mapping[str, str], verifiers: Mapping[str, str]) -> Mapping[str, str]:
-    """All if the service names none. Another role may still have the application's former password."""
+def _verifiers_of_named_roles(variables: Mapping[str, str], verifiers: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the verifiers of the roles that the variables name; all verifiers if they name none.
+
+    Another role may still have the application's former password.
+    """
     named = {value for name, value in variables.items() if "USER" in name.upper()}
     return {role: stored for role, stored in verifiers.items() if role in named} or verifiers
 

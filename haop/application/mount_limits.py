@@ -1,4 +1,4 @@
-"""What is never copied from or to this machine. Each machine decides that for itself."""
+"""Finds the paths and volumes that file sync must never read or write. Each machine decides that for itself."""
 
 import os
 import pwd
@@ -27,7 +27,7 @@ _SYSTEM_TREES = (
 # An application may have a folder in one of these.
 _SYSTEM_FOLDERS = ("/", "/home", "/opt", "/tmp", "/var", "/var/cache", "/var/lib", "/var/log", "/var/spool", "/var/tmp")  # noqa: S108 - only compared
 # They have a user's keys, or decide what runs as that user.
-_OF_A_HOME = (
+_PRIVATE_HOME_ENTRIES = (
     ".aws", ".bash_aliases", ".bash_login", ".bash_logout", ".bash_profile", ".bashrc", ".cache", ".config", ".docker",
     ".gitconfig", ".gnupg", ".kube", ".local", ".netrc", ".pam_environment", ".pgpass", ".profile", ".ssh", ".zlogin",
     ".zprofile", ".zshenv", ".zshrc", "bin",
@@ -39,7 +39,7 @@ _VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]+")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MountLimits:
-    """Its paths have no symbolic links."""
+    """The paths and volumes of this machine that file sync must not touch, with symbolic links resolved."""
 
     folder: str  # of the Compose project
     closed: Mapping[str, str]  # volumes, and paths with all below them; each with the reason
@@ -49,7 +49,7 @@ class MountLimits:
     bound: Mapping[str, str]  # the existing volumes that stand for a folder
 
     def why_not(self, location: str) -> str | None:
-        """Why a folder or a volume cannot be a place; None if it can."""
+        """Return why a folder or a volume must not be synced; None if it may be."""
         for each, reason in self.closed.items():
             if is_in(location, each):
                 return reason
@@ -65,7 +65,7 @@ class MountLimits:
         return Omission.SYSTEM_PATH if trees or location in _SYSTEM_FOLDERS else None
 
     def private(self, locations: Collection[str]) -> set[str]:
-        """The paths in these places that are left out."""
+        """Return the protected paths within these mounts, which a sync leaves out."""
         paths = {*self.closed, *self.system, *self.homes} - {self.folder}
         if self.folder in self.homes:
             hidden = (each for each in Path(self.folder).glob(".*") if not each.name.startswith((".env", ".dockeri")))
@@ -76,7 +76,7 @@ class MountLimits:
 def examine(
     root: Path, spec: ClusterSpec, project: ComposeProject, *, data_volume: str | None, repositories: Iterable[str]
 ) -> MountLimits:
-    """Return what must not be copied from or to this machine.
+    """Return the paths and volumes that file sync must not read or write on this machine.
 
     Args:
         root: the project folder of the cluster, which need not exist yet.
@@ -98,15 +98,19 @@ def examine(
             closed[name] = Omission.HAOP_FILES
     data = [each for each in (data_volume, *spec.application.volumes.values()) if each]
     data += [bound[each] for each in data if each in bound]
-    closed |= dict.fromkeys(_forms(data), Omission.DATABASE_DATA)
-    closed |= dict.fromkeys(_forms([root, directory.ROOT, *adopted_projects(Path(folder))]), Omission.HAOP_FILES)
-    closed |= dict.fromkeys(_forms(repositories), Omission.BACKUPS)
-    homes = _forms([Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)])
-    of_homes = (Path(home, name) for home in homes for name in _OF_A_HOME)
+    closed |= dict.fromkeys(_path_variants(data), Omission.DATABASE_DATA)
+    closed |= dict.fromkeys(
+        _path_variants([root, directory.ROOT, *adopted_projects(Path(folder))]), Omission.HAOP_FILES
+    )
+    closed |= dict.fromkeys(_path_variants(repositories), Omission.BACKUPS)
+    homes = _path_variants(
+        [Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)]
+    )
+    of_homes = (Path(home, name) for home in homes for name in _PRIVATE_HOME_ENTRIES)
     return MountLimits(
         folder=folder,
         closed=closed,
-        system=_forms([*_SYSTEM_TREES, docker_root, sys.prefix, *of_homes]),
+        system=_path_variants([*_SYSTEM_TREES, docker_root, sys.prefix, *of_homes]),
         homes=homes,
         volume_prefixes=(f"{spec.name}_", spec.application.endpoint_volume),
         bound=bound,
@@ -114,10 +118,12 @@ def examine(
 
 
 def other_storage(kind: str) -> str:
+    """Return the reason to omit a mount with this volume driver or file system type."""
     return Omission.IN_MEMORY if kind == "tmpfs" else f"on {kind}, which both machines may share"
 
 
 def is_in(path: str, folder: str) -> bool:
+    """Return whether the path is the folder or lies below it."""
     return path == folder or is_below(path, folder)
 
 
@@ -126,13 +132,13 @@ def is_below(path: str, folder: str) -> bool:
 
 
 def inside(paths: Iterable[str], locations: Collection[str]) -> set[str]:
-    """The paths that lie in one of these places, and contain none."""
+    """Return the paths that lie below one of the locations, and contain none of them."""
     below = (path for path in paths if any(is_below(path, each) for each in locations))
     return {path for path in below if not any(is_in(each, path) for each in locations)}
 
 
-def _forms(locations: Iterable[str | Path]) -> set[str]:
-    """Where each path leads, and the path itself if it is a link, which must not be replaced either."""
+def _path_variants(locations: Iterable[str | Path]) -> set[str]:
+    """Return each location with its links resolved, and also a link's own path, which must not be replaced either."""
     found = set()
     for path in map(Path, locations):
         if path.is_absolute():

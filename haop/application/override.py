@@ -12,5 +12,5 @@ class Override:
     project: ComposeProject  # its files include `file`
     service: str
     file: str
-    copy: str | None  # a backup of the user's file that the lines are appended to; None: the file is new
+    copy: str | None  # the path of the backup of `file` from before the override; None: haop created `file`
     text: str

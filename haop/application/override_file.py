@@ -52,14 +52,14 @@ def write(override: Override, *, verify: Callable[[Override], object] | None = N
 
 def remove(override: Override) -> None:
     """Remove the override from its file, and keep the user's later additions. Idempotent."""
-    file, copy = Path(override.file).resolve(), Path(override.copy or os.devnull)
+    file, backup = Path(override.file).resolve(), Path(override.copy or os.devnull)
     if not file.exists():
         return
     text = LINES.sub(b"", file.read_bytes())
     if not override.copy and not text.strip():
         state_file.remove(file)
-    elif copy.is_file() and copy.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
-        _replace(file, copy.read_bytes())
+    elif backup.is_file() and backup.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
+        _replace(file, backup.read_bytes())
     else:
         _replace(file, text)
 
@@ -76,8 +76,8 @@ def located(override: Override, root: Path) -> Override:
         # A file that Compose does not read may be the user's backup of another one.
         is_read = str(file) in files or file in compose_project.override_files(folder)
         if is_read:
-            copy = backup_path(str(file), root) if user_text(file).strip() else None
-            override = replace(override, file=str(file), copy=copy)
+            backup = backup_path(str(file), root) if user_text(file).strip() else None
+            override = replace(override, file=str(file), copy=backup)
     project = replace(override.project, files=compose_files(override))
     return replace(override, project=project, text=read(override) or override.text)
 

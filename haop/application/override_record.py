@@ -16,12 +16,12 @@ def override_of(project: Project) -> Override | None:
     """Return the override by which the application on this machine uses the cluster; None without an application."""
     if project.spec.hosts:
         return HOSTS_OVERRIDE.read(project) if project.spec.application.service else None
-    return state.override if (state := AdoptionRecord.read(project.root)) else None
+    return adoption.override if (adoption := AdoptionRecord.read(project.root)) else None
 
 
 def save(project: Project, override: Override) -> None:
     """Store the cluster's override, which `override_of` then returns. No Compose file changes."""
     if project.spec.hosts:
         HOSTS_OVERRIDE.write(project, override)
-    elif state := AdoptionRecord.read(project.root):
-        replace(state, override=override).save(project.root)
+    elif adoption := AdoptionRecord.read(project.root):
+        replace(adoption, override=override).save(project.root)

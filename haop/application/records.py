@@ -20,6 +20,8 @@ HOSTS_OVERRIDE = Record(
 
 @dataclass(frozen=True, slots=True)
 class DeclaredImage:
+    """The adopted service's image without the override, for one version of the Compose files."""
+
     files: str  # a digest of the Compose files and their variables
     image: str | None  # None: Compose builds it
 

@@ -82,22 +82,22 @@ def with_project_folder(override: Override, root: Path) -> Override:
     return replace(override, text=_text_with_folder(override.text, override, root))
 
 
-def with_paths_in(folder: Path, there: Override, project_folder: str) -> Override:
+def with_paths_in(folder: Path, override: Override, project_folder: str) -> Override:
     """Return the override with the paths that it has in `folder`, a copy of the application's folder."""
 
     def here(path: str) -> str:
-        return moved_path(path, there.project.folder, str(folder))
+        return moved_path(path, override.project.folder, str(folder))
 
     project = replace(
-        there.project,
+        override.project,
         folder=str(folder),
-        files=[here(file) for file in there.project.files],
-        env_files=[here(file) for file in there.project.env_files],
+        files=[here(file) for file in override.project.files],
+        env_files=[here(file) for file in override.project.env_files],
     )
-    saved = None
-    if there.copy:
-        saved = str(folder / project_folder / ORIGINAL_COMPOSE_FILE.named(Path(there.copy).stem).in_project)
-    return replace(there, project=project, file=here(there.file), copy=saved)
+    backup = None
+    if override.copy:
+        backup = str(folder / project_folder / ORIGINAL_COMPOSE_FILE.named(Path(override.copy).stem).in_project)
+    return replace(override, project=project, file=here(override.file), copy=backup)
 
 
 def _with_moved_paths(value: Any, old: str, new: str) -> Any:

@@ -1,6 +1,6 @@
 """Starts the services of the application, and observes that they run.
 
-Compose is not given the adopted service: it would wait for that one's next health check, and might replace it.
+Compose is not given the adopted service: it would wait for that service's next health check, and might replace it.
 """
 
 import shlex
@@ -8,10 +8,9 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
-from haop.application import compose_project, override_file
+from haop.application import compose_project, override_file, start_command
 from haop.application.override import Override
 from haop.application.override_record import override_of
-from haop.application.start_command import command as compose_command
 from haop.docker import other_project
 from haop.docker.other_project import Container
 from haop.errors import DeadlineExceeded, HaopError
@@ -35,17 +34,17 @@ class Services:
         """Return the shell command with which the operator would start the services."""
         override, names = self._override, []
         with suppress(HaopError), other_project.opened(override.project.name) as docker:  # the command shows why
-            known = self._known()
+            known = self._previously_running()
             # It has had no primary. Until its next check, Compose would refuse to start what depends on it.
             if any(each.service == override.service and each.health == "unhealthy" for each in docker.containers()):
-                names = ["--no-deps", *self._wanted()]
+                names = ["--no-deps", *self._to_start()]
             elif known and not {*known} <= {*compose_project.configuration(override.project)["services"]}:
                 names = known  # some have a profile
-        return " ".join(["cd", shlex.quote(override.project.folder), "&&", compose_command(override), *names])
+        return " ".join(["cd", shlex.quote(override.project.folder), "&&", start_command.command(override), *names])
 
     def missing(self) -> list[str]:
         """Return the services that ran before, and that the Compose files here lack."""
-        return [name for name in self._ran if name not in self._wanted()]
+        return [name for name in self._ran if name not in self._to_start()]
 
     def build(self, service: str) -> None:
         """Build the image of a service."""
@@ -53,12 +52,12 @@ class Services:
 
     def create(self, *, keeps_images: bool) -> None:
         """Create the containers. With `keeps_images`, no `pull_policy` replaces an image that is here."""
-        if services := self._wanted():
+        if services := self._to_start():
             compose_project.create(self._override.project, *services, keeps_images=keeps_images)
 
     def start(self, *, keeps_images: bool) -> None:
         """Start the containers. With `keeps_images`, no `pull_policy` replaces an image that is here."""
-        if services := self._wanted():
+        if services := self._to_start():
             with other_project.opened(self._override.project.name) as docker:
                 for each in docker.containers():
                     if each.service in services and each.state == "restarting":  # Docker may wait for a minute
@@ -70,7 +69,9 @@ class Services:
         with progress.step("verify: the application runs"), other_project.opened(self._override.project.name) as docker:
 
             def observe() -> list[Container]:
-                return [each for each in docker.containers() if each.service in self._wanted() and not each.is_one_off]
+                return [
+                    each for each in docker.containers() if each.service in self._to_start() and not each.is_one_off
+                ]
 
             def is_steady() -> bool:
                 return not any(_is_unsteady(each) for each in observe())
@@ -90,19 +91,19 @@ class Services:
         assert override
         return override
 
-    def _known(self) -> list[str]:
+    def _previously_running(self) -> list[str]:
         if not self._ran:
             return []
         return [name for name in compose_project.service_names(self._override.project) if name in self._ran]
 
-    def _wanted(self) -> list[str]:
+    def _to_start(self) -> list[str]:
         """Return the services to start, with those on which they depend."""
         override = self._override
         if not override_file.is_written(override):
             hint = Hint(f"write them again: haop adopt {override.service}", "adopt")
             raise HaopError(f"{override.file} lacks haop's lines", hint=hint)
         if self._services is None:
-            found = compose_project.configuration(override.project, *self._known())["services"]
+            found = compose_project.configuration(override.project, *self._previously_running())["services"]
             self._services = [name for name in found if name != override.service]
         return self._services
 

@@ -64,28 +64,31 @@ class Call:
 
 
 def calls(folder: Path, expected: Sequence[str] = ()) -> Iterator[Call]:
-    """The calls in the scripts in and around a Compose project's folder, the nearest first.
+    """Yield the Compose commands of the scripts in and around a Compose project's folder, the nearest first.
 
     Files that do not exist are left out of a call, unless they are `expected`.
     """
     top = next((each for each in (folder, *folder.parents[:2]) if os.path.lexists(each / ".git")), folder)
     deadline = time.monotonic() + _SECONDS
-    env = _lines(folder / ".env")
+    env = _command_lines(folder / ".env")
     for script in _scripts([folder, top], deadline):
-        lines = _lines(script)
+        lines = _command_lines(script)
         variables = _variables([*env, *lines])
-        places = [*(each for each in script.parents if each.is_relative_to(top)), folder]
+        folders = [*(each for each in script.parents if each.is_relative_to(top)), folder]
         for line in lines:
             if time.monotonic() > deadline:
                 return
             for names, project in _named_files(line, variables):
-                found = (_located(name, places, expected) for name in names)
+                found = (_resolve_file(name, folders, expected) for name in names)
                 if files := tuple(dict.fromkeys(filter(None, found))):
                     yield Call(script, files, project)
 
 
 def _scripts(folders: Sequence[Path], deadline: float) -> Iterator[Path]:
-    """Breadth first, so that a large folder of data cannot use up the time before the scripts are read."""
+    """Yield the files in and below the folders that may be scripts, until the deadline.
+
+    The search is breadth first, so that a large folder of data cannot use up the time before the scripts are read.
+    """
     waiting = deque((folder, 0) for folder in dict.fromkeys(folders))
     while waiting and time.monotonic() < deadline:
         folder, depth = waiting.popleft()
@@ -101,9 +104,9 @@ def _scripts(folders: Sequence[Path], deadline: float) -> Iterator[Path]:
                     yield folder / name
 
 
-def _lines(script: Path) -> list[str]:
-    """Whole commands, without comments, and with single spaces. None of a file that has nothing to do with Compose."""
-    text = _text(script)
+def _command_lines(script: Path) -> list[str]:
+    """Return a script's whole commands, without comments or extra spaces; none if it is unrelated to Compose."""
+    text = _read_script(script)
     if "\0" in text or not re.search(r"(?i)compose|\.ya?ml", text):
         return []
     if script.suffix == ".json":
@@ -117,7 +120,7 @@ def _lines(script: Path) -> list[str]:
     return [" ".join(line.split()) for line in text.splitlines() if len(line) <= _LINE_LENGTH]
 
 
-def _text(script: Path) -> str:
+def _read_script(script: Path) -> str:
     content = b""
     with suppress(OSError):
         if script.is_file() and script.stat().st_size <= _FILE_BYTES:
@@ -147,7 +150,7 @@ def _name(reference: re.Match[str]) -> str:
 
 
 def _expanded(line: str, variables: Mapping[str, Sequence[str]]) -> Iterator[str]:
-    """The line with each combination of its variables' values."""
+    """Yield the line once for each combination of its variables' values."""
     waiting = [line]
     for _ in range(_EXPANSIONS):
         if not waiting:
@@ -163,16 +166,16 @@ def _expanded(line: str, variables: Mapping[str, Sequence[str]]) -> Iterator[str
 
 
 def _named_files(line: str, variables: Mapping[str, Sequence[str]]) -> Iterator[tuple[list[str], str]]:
-    """The files of each command in a line, and its project's name."""
+    """Yield the Compose files and the project name of each Compose command in a line."""
     if re.fullmatch(r"@?(echo|printf) [^;&|>]*", line):
         return
     for text in _expanded(line, variables):
         for value in _COMPOSE_FILE.findall(text):
             yield re.split("[:;,]", value.strip("\"'")), ""
-        yield from map(_options, _COMMAND.findall(text))
+        yield from map(_parse_options, _COMMAND.findall(text))
 
 
-def _options(arguments: str) -> tuple[list[str], str]:
+def _parse_options(arguments: str) -> tuple[list[str], str]:
     files, project = [], ""
     words = deque(_WORD.findall(arguments))
     while words:
@@ -196,10 +199,13 @@ def _unquoted(word: str) -> str:
     return re.sub("[\"']", "", word)
 
 
-def _located(name: str, places: Sequence[Path], expected: Sequence[str]) -> str | None:
-    """A folder that the script computes is usually its own, or one above it."""
+def _resolve_file(name: str, folders: Sequence[Path], expected: Sequence[str]) -> str | None:
+    """Return the path of a Compose file that a script names, in the first folder that has it; else None.
+
+    A folder that the script computes is usually its own, or one above it.
+    """
     name = name.replace("\\", "/").rpartition(f"{_UNKNOWN}/")[2]
     if _UNKNOWN in name or not name.endswith((".yml", ".yaml")):
         return None
-    paths = (os.path.normpath(place / name) for place in places)
+    paths = (os.path.normpath(folder / name) for folder in folders)
     return next((path for path in paths if path in expected or os.path.isfile(path)), None)  # noqa: PTH113 - it never raises

@@ -22,18 +22,19 @@ _HEALTH_SECONDS = 60.0
 
 
 def stopped_services(project: Project) -> list[str]:
-    """Those that were stopped for a hand-over that is not complete."""
+    """Return the services that an unfinished hand-over has stopped."""
     return sorted({*_read(project).services.values()})
 
 
 def running_services(project: Project) -> list[str]:
-    with _opened(project) as (_, containers):
+    """Return the application's running services, without the adopted service."""
+    with _application_containers(project) as (_, containers):
         return sorted({each.service for each in containers if each.runs and not each.is_one_off})
 
 
 def stop(project: Project) -> None:
-    """Stop it as `docker compose stop` would. Safe to repeat."""
-    with _opened(project) as (docker, containers):
+    """Stop the application as `docker compose stop` would, and keep it from starting at boot. Idempotent."""
+    with _application_containers(project) as (docker, containers):
         before = _read(project)
         running = {each.id: each.service for each in containers if each.runs and not each.is_one_off}
         STOPPED_APPLICATION.write(project, replace(before, services={**before.services, **running}))
@@ -44,18 +45,21 @@ def stop(project: Project) -> None:
 
 
 def retire(project: Project) -> None:
-    """Once the other machine takes the writes: neither the guard nor a boot starts the application here."""
+    """Keep the guard and a boot from starting the application here, once the other machine takes the writes."""
     if (found := _read(project)).services:
         STOPPED_APPLICATION.write(project, replace(found, services={}))
-    with _opened(project) as (docker, containers):
+    with _application_containers(project) as (docker, containers):
         _disable_restarts(project, docker, containers)
 
 
 def undo(project: Project, *, starts: bool) -> None:
-    """Give the restart policies back; with `starts`, start what was stopped. What does not start stays recorded."""
+    """Restore the containers' restart policies; with `starts`, also start the containers that haop has stopped.
+
+    A container that does not start stays recorded.
+    """
     if not (found := STOPPED_APPLICATION.read(project)):
         return
-    with _opened(project) as (docker, containers):
+    with _application_containers(project) as (docker, containers):
         for each in containers:
             if each.id in found.policies:
                 docker.set_restart(each, found.policies[each.id])
@@ -81,11 +85,11 @@ def _read(project: Project) -> Stopped:
 
 
 @contextmanager
-def _opened(project: Project) -> Iterator[tuple[OtherProject, list[Container]]]:
-    if not (lines := override_of(project)):
+def _application_containers(project: Project) -> Iterator[tuple[OtherProject, list[Container]]]:
+    if not (override := override_of(project)):
         raise Refused("its application is unknown", hint="see why, there: haop status")
-    with other_project.opened(lines.project.name) as docker:
-        yield docker, [each for each in docker.containers() if each.service != lines.service]
+    with other_project.opened(override.project.name) as docker:
+        yield docker, [each for each in docker.containers() if each.service != override.service]
 
 
 def _disable_restarts(project: Project, docker: OtherProject, containers: Sequence[Container]) -> None:

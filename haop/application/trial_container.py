@@ -16,17 +16,20 @@ _UNIQUE = ("ports", "container_name", "mac_address", "depends_on", "links", "pos
 
 def start(override: Override, container: str, private: Path, variables: Mapping[str, str] | None = None) -> None:
     """Start a container of the service as it is with the override, under another name, while the old one runs."""
-    lines, merged = TRIAL_OVERRIDE.path(private), TRIAL_CONFIGURATION.path(private)
-    with compose_project.private_file(lines, override.text):
-        found = compose_project.configuration(
-            _with_files(override, [*compose_project.existing_files(override.project), str(lines)]), override.service
+    override_path, merged_path = TRIAL_OVERRIDE.path(private), TRIAL_CONFIGURATION.path(private)
+    with compose_project.private_file(override_path, override.text):
+        config = compose_project.configuration(
+            _with_files(override, [*compose_project.existing_files(override.project), str(override_path)]),
+            override.service,
         )
-    own = {key: value for key, value in found["services"][override.service].items() if key not in _UNIQUE}
-    own["environment"] = {**own["environment"], **(variables or {})}
-    found["services"] = {override.service: {**own, "networks": [*own["networks"]]}}  # without addresses and aliases
-    with compose_project.private_file(merged, json.dumps(found)):
+    service = {key: value for key, value in config["services"][override.service].items() if key not in _UNIQUE}
+    service["environment"] = {**service["environment"], **(variables or {})}
+    config["services"] = {
+        override.service: {**service, "networks": [*service["networks"]]}
+    }  # without addresses and aliases
+    with compose_project.private_file(merged_path, json.dumps(config)):
         compose_project.run_compose(
-            _with_files(override, [str(merged)]), "run", "--detach", "--name", container, override.service
+            _with_files(override, [str(merged_path)]), "run", "--detach", "--name", container, override.service
         )
 
 

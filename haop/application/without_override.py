@@ -23,21 +23,21 @@ def service(override: Override, private: Path) -> Mapping[str, Any]:
 
 def configuration(override: Override, private: Path, *services: str) -> dict[str, Any]:
     """Return the merged configuration of the user's own files; `private` is a folder for a file with their secrets."""
-    with user_project(override, private) as own:
-        return compose_project.configuration(own, *services)
+    with user_project(override, private) as project:
+        return compose_project.configuration(project, *services)
 
 
 def declarations(override: Override) -> DeclaredProject:
     """Return the services and mounts of the user's own files. Raises `CommandFailed` if Compose cannot read them."""
-    with tempfile.TemporaryDirectory() as private, user_project(override, Path(private)) as own:
-        return declared.read(own, override.service)
+    with tempfile.TemporaryDirectory() as private, user_project(override, Path(private)) as project:
+        return declared.read(project, override.service)
 
 
 @contextmanager
 def user_project(override: Override, private: Path) -> Iterator[ComposeProject]:
     """Yield a Compose project whose files lack the override. One of them is a temporary file below `private`."""
-    file, own = Path(override.file), FILE_WITHOUT_OVERRIDE.named(str(os.getpid())).path(private)
+    file, stripped = Path(override.file), FILE_WITHOUT_OVERRIDE.named(str(os.getpid())).path(private)
     text = override_file.user_text(file)
-    files = [str(own) if each == override.file else each for each in override_file.compose_files(override)]
-    with compose_project.private_file(own, text.decode() if text.strip() else "services: {}"):
+    files = [str(stripped) if each == override.file else each for each in override_file.compose_files(override)]
+    with compose_project.private_file(stripped, text.decode() if text.strip() else "services: {}"):
         yield replace(override.project, files=files)
