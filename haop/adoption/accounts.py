@@ -11,7 +11,7 @@ from haop.adoption.facts import OldServer
 from haop.application.adoption_record import Account
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
-from haop.postgres import roles as scram
+from haop.postgres import roles
 from haop.postgres.connection import query
 
 
@@ -34,27 +34,27 @@ def _logins(
 ) -> list[dict[str, str]]:
     """Return the roles that get a password, as `sql/accounts.sql` takes them."""
     secrets = cluster.secrets
-    md5 = [role.name for role in server.roles if role.name in known and not scram.is_verifier(role.verifier or "")]
+    md5 = [role.name for role in server.roles if role.name in known and not roles.is_verifier(role.verifier or "")]
     logins = {name: ("existing", known[name]) for name in md5}
     for account in accounts:
         logins[account.name] = "superuser" if account.made else "existing", secrets.values[account.password_key]
     if secrets.admin_user == ADMIN:
         logins[ADMIN] = "admin", secrets.admin_password
     return [
-        {"name": name, "kind": kind, "verifier": scram.verifier(password)} for name, (kind, password) in logins.items()
+        {"name": name, "kind": kind, "verifier": roles.verifier(password)} for name, (kind, password) in logins.items()
     ]
 
 
 def _role_settings(cluster: Cluster) -> dict[str, str]:
     """Return the session settings from which `roles.sql` creates haop's roles, without the prefix `haop.`."""
     secrets = cluster.secrets
-    roles = {
+    credentials = {
         "owner": (cluster.project.spec.owner, secrets.database_password),
         "replication": (secrets.replication_user, secrets.replication_password),
         "rewind": (secrets.rewind_user, secrets.rewind_password),
         "monitor": (secrets.monitor_user, secrets.monitor_password),
     }
     settings = {"adopted": "on"}
-    for purpose, (name, password) in roles.items():
-        settings |= {purpose: name, f"{purpose}_verifier": scram.verifier(password)}
+    for purpose, (name, password) in credentials.items():
+        settings |= {purpose: name, f"{purpose}_verifier": roles.verifier(password)}
     return settings

@@ -30,45 +30,50 @@ from haop.system.progress import Progress
 
 
 def apply_rename(project: Project, progress: Progress) -> None:
-    """Over hosts: follow a rename of the application's folder; also for the old cluster, which refuses `haop up`."""
+    """Update the paths of a cluster over hosts after a rename of the application's folder.
+
+    The cluster from before the move is updated too, because it refuses `haop up`.
+    """
     root = project.root
     if not (
-        project.spec.hosts and (lines := override_record.override_of(project)) and relocation.has_moved(lines, root)
+        project.spec.hosts
+        and (override := override_record.override_of(project))
+        and relocation.has_moved(override, root)
     ):
         return
     for folder in adopted_projects(root.parent):
-        state = AdoptionRecord.read(folder)
-        if state and (departure := moved.departure(load(folder))) and Path(departure.to) == root:
-            old = renamed.apply_rename(Cluster.of(load_folder(folder)), state, progress, successor=root).project
+        record = AdoptionRecord.read(folder)
+        if record and (departure := moved.departure(load(folder))) and Path(departure.to) == root:
+            old = renamed.apply_rename(Cluster.of(load_folder(folder)), record, progress, successor=root).project
             project_folder.claim(old)
             moved.set_departure(old, departure)  # with the new path
-    HOSTS_OVERRIDE.write(project, relocation.write_names(relocation.after_rename(root, lines), root))
+    HOSTS_OVERRIDE.write(project, relocation.write_names(relocation.after_rename(root, override), root))
 
 
 def reclaim(cluster: Cluster, progress: Progress) -> None:
-    """For `haop up`: take the service back from the other cluster of a move, unless that one takes the writes.
+    """Point the adopted service back at this cluster, unless the other cluster of a move takes the writes.
 
     Raises:
         Refused: the application uses the other cluster, and this one has its adopted volume with older data.
     """
     project = cluster.project
-    if not ((lines := override_record.override_of(project)) and (named := override_file.named_folder(lines))):
+    if not ((override := override_record.override_of(project)) and (named := override_file.named_folder(override))):
         return
     if named.resolve() == project.root:
-        if _has_other_cluster(project, lines):  # haop was killed between the two steps
+        if _has_other_cluster(project, override):  # haop was killed between the two steps
             database_service.lead_to(cluster, progress)
     elif not (named / CONFIG).exists():
-        if override_file.is_for_hosts(lines) and not project.spec.hosts:
+        if override_file.is_for_hosts(override) and not project.spec.hosts:
             database_service.lead_to(cluster, progress)
     elif moved.departure(other := load(named)) or moved.arrival(other):
         database_service.lead_to(cluster, progress)
     elif other.spec.hosts and not project.spec.hosts:
         hint = f"work there: haop -C {other.root} status"
-        raise Refused(f"{lines.service} leads to the cluster in {other.root}, which has newer data", hint=hint)
+        raise Refused(f"{override.service} leads to the cluster in {other.root}, which has newer data", hint=hint)
 
 
 def join(cluster: Cluster, folder: Path) -> None:
-    """In a copy of the application's folder: let its lines name this project, and this Compose project.
+    """Point the override in a copied application folder at this cluster, under that folder's Compose project name.
 
     Raises:
         Refused: Compose cannot read the files.
@@ -76,21 +81,21 @@ def join(cluster: Cluster, folder: Path) -> None:
     if not ((service := cluster.project.spec.application.service) and (file := override_file.find(folder))):
         return
     project = ComposeProject(name="", folder=str(folder), files=start_command.files_including(file, folder))
-    lines = Override(project=project, service=service, file=str(file), copy=None, text="")
+    override = Override(project=project, service=service, file=str(file), copy=None, text="")
     try:
-        override_file.write(lines := override_refresh.leading_to(cluster.project, lines))
-        lines = replace(lines, project=replace(project, name=compose_project.default_name(project)))
+        override_file.write(override := override_refresh.leading_to(cluster.project, override))
+        override = replace(override, project=replace(project, name=compose_project.default_name(project)))
     except HaopError as error:
         hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"
         raise Refused(f"Compose cannot read the files in {folder}: {error.message}", hint=hint) from error
-    HOSTS_OVERRIDE.write(cluster.project, relocation.write_names(lines, cluster.project.root))
+    HOSTS_OVERRIDE.write(cluster.project, relocation.write_names(override, cluster.project.root))
 
 
-def _has_other_cluster(project: Project, lines: Override) -> bool:
-    """Whether the service's container is the endpoint of another cluster."""
+def _has_other_cluster(project: Project, override: Override) -> bool:
+    """Return whether the service's container is the endpoint of another cluster."""
     with suppress(HaopError), connect_client() as docker:  # an operator's machine needs no Docker
         return bool(
-            (found := docker.of_service(lines))
+            (found := docker.of_service(override))
             and found["Labels"].get(ADOPTED_SERVICE_OF) not in {None, project.spec.name}
         )
     return False

@@ -22,8 +22,8 @@ from haop.docker.engine import connect, podman_version, require_capable, run_ins
 from haop.docker.files import packed
 from haop.docker.volumes import exists, readers, servers, users, writers
 from haop.errors import HaopError, Refused
-from haop.model import settings as session
 from haop.model.hint import Hint
+from haop.model.settings import options, superuser_settings
 from haop.postgres.connection import Login, query
 from haop.runtimes import work
 from haop.system.files import shipped
@@ -47,7 +47,7 @@ _MOVE, _MOVE_BACK = (
     for name in ("move.sh", "move_back.sh")
 )
 # These override settings of the server, the database or the role that could make a session fail.
-_OPTIONS = {"PGOPTIONS": session.options(session.superuser_settings(15))}
+_OPTIONS = {"PGOPTIONS": options(superuser_settings(15))}
 
 _HBA_RULES = "WITH pg_hba_file_rules AS ({}) SELECT json_build_object("
 _SOCKET_FOLDERS = {"/var/run/postgresql", "/run/postgresql"}
@@ -112,10 +112,10 @@ class OldContainerClient:
         )
         state, neighbours = found["State"], self._neighbours(found)
         running = state["Running"] and not state["Paused"] and not state["Restarting"]
-        environment |= self._from_files(found["Id"], environment) if running else {}
-        image = self._image(found["Image"]) or self._image(config["Image"])
+        environment |= self._variables_from_files(found["Id"], environment) if running else {}
+        image = self._inspect_image(found["Image"]) or self._inspect_image(config["Image"])
         of_image = dict(_variables(image["Config"])) if image else {}
-        taken = AdoptedVolume.of(mounts, environment.get("PGDATA", ""), 15)
+        data_volume = AdoptedVolume.of(mounts, environment.get("PGDATA", ""), 15)
         return OldContainer(
             id=found["Id"],
             name=found["Name"].lstrip("/"),
@@ -123,9 +123,9 @@ class OldContainerClient:
             image_name=config["Image"],
             service=labels.get(_SERVICE),
             stack=labels.get(_STACK),
-            project=_project(labels),
+            project=_compose_project(labels),
             running=running,
-            restart=_policy(host["RestartPolicy"]),
+            restart=_restart_policy(host["RestartPolicy"]),
             removed_when_stopped=bool(host["AutoRemove"]),
             managed_by_haop=IDENTITY in labels or ADOPTED_SERVICE_OF in labels,
             user=config["User"],
@@ -133,7 +133,7 @@ class OldContainerClient:
             password=environment.get("POSTGRES_PASSWORD", ""),
             variables=tuple(dict.fromkeys(value for _, value in self.variables(found))),
             mounts=mounts,
-            published=_published(host["PortBindings"] or {}),
+            published=_published_ports(host["PortBindings"] or {}),
             is_public=_is_public(host),
             host_network=host["NetworkMode"] == "host",
             has_health_check=((config.get("Healthcheck") or {}).get("Test") or ["NONE"]) != ["NONE"],
@@ -149,43 +149,51 @@ class OldContainerClient:
             socket_users=self._socket_users(found["Id"], mounts),
             neighbours=_names(neighbours),
             backup_containers=_names(c for c in neighbours if _BACKUP.search(f"{c['Image']} {c['Command']}")),
-            volume_users=_names(writers(self._client, taken.volume, besides=found["Id"])) if taken else (),
-            volume_readers=_names(readers(self._client, taken.volume)) if taken else (),
+            volume_users=_names(writers(self._client, data_volume.volume, besides=found["Id"])) if data_volume else (),
+            volume_readers=_names(readers(self._client, data_volume.volume)) if data_volume else (),
         )
 
-    def _image(self, reference: str) -> dict[str, Any] | None:
-        """None if it is gone: with the containerd store, a build or a pull drops an image that is in use."""
+    def _inspect_image(self, reference: str) -> dict[str, Any] | None:
+        """Return Docker's details of an image; None if the image is gone.
+
+        With the containerd store, a build or a pull drops an image that is in use.
+        """
         with translate_errors(f"inspect the image {reference}"), suppress(NotFound):
             return dict(self._client.inspect_image(reference))  # type: ignore[no-untyped-call]
         return None
 
     def require_capable(self) -> None:
+        """Refuse a container engine that cannot run a cluster."""
         require_capable(self._client)
 
     @property
     def is_podman(self) -> bool:
         return podman_version(self._client) is not None
 
-    def of_service(self, lines: Override) -> dict[str, Any] | None:
-        """The newest container of the adopted service, as Docker lists it; with or without haop's lines."""
-        labels = [f"{_STACK}={lines.project.name}", f"{_SERVICE}={lines.service}", f"{_ONEOFF}=False"]
+    def of_service(self, override: Override) -> dict[str, Any] | None:
+        """Return the adopted service's newest container as Docker lists it, with or without the override; or None."""
+        labels = [f"{_STACK}={override.project.name}", f"{_SERVICE}={override.service}", f"{_ONEOFF}=False"]
         with translate_errors("list containers"):
             listed = self._client.containers(all=True, filters={"label": labels})
         return next(iter(listing.existing(self._client, listed)), None)
 
-    def application_runs(self, lines: Override) -> bool:
-        """Whether any service of the adopted service's project runs."""
-        labels = [f"{_STACK}={lines.project.name}", f"{_ONEOFF}=False"]
+    def application_runs(self, override: Override) -> bool:
+        """Return whether any service of the adopted service's project runs."""
+        labels = [f"{_STACK}={override.project.name}", f"{_ONEOFF}=False"]
         with translate_errors("list containers"):
             listed = self._client.containers(filters={"label": labels})
         return bool(listing.running(self._client, listed))
 
     def with_exact_image(self, old: OldContainer) -> OldContainer:
-        """A tag may move to an image whose libraries sort text differently, but `haop upgrade` needs it."""
+        """Return the container's facts with its image pinned to a digest, if a registry has one.
+
+        A tag may move to an image whose libraries sort text differently. The tag stays in the name, because `haop
+        upgrade` needs it. Raises `Refused` if the running image is gone, or no name leads to it.
+        """
         name = old.image_name
         with translate_errors(f"inspect the image {name}"):
             identity = self._client.inspect_container(old.id)["Image"]
-            if not self._image(identity):
+            if not self._inspect_image(identity):
                 hint = "create the container from the present image: docker compose up --detach --force-recreate"
                 raise Refused(f"a build or a pull has dropped the image that {old.name} runs", hint=hint)
             if "@" in name:
@@ -200,7 +208,7 @@ class OldContainerClient:
         raise Refused(f"{name} is now another image than the one that runs, which cannot be pulled", hint=hint)
 
     def query_server(self, old: OldContainer) -> OldServer:
-        """Query the container's server, and its disk.
+        """Return the facts about the container's PostgreSQL server and its disk.
 
         Raises:
             Refused: the server does not answer.
@@ -212,7 +220,7 @@ class OldContainerClient:
         return replace(server, links=names, free_bytes=int(free.split()[3]) * 1024)
 
     def query_catalogue(self, old: OldContainer) -> OldServer:
-        """Query only the server: the result has no `links` and no `free_bytes`.
+        """Return the facts that SQL gives about the server, without `links` and `free_bytes`.
 
         Raises:
             Refused: the server does not answer.
@@ -225,14 +233,14 @@ class OldContainerClient:
         return OldServer.from_rows(answer)
 
     def connects_out(self, old: OldContainer, server: OldServer) -> bool:
-        """Whether the server seems to connect to other services."""
+        """Return whether the server seems to connect to other services."""
         if server.subscriptions or server.settings.get("archive_mode", "off") != "off":
             return True
         names = "\n".join(name for name in server.names if name not in server.closed and "\n" not in name)
         return bool(self._sql(old, _CONNECTS_OUT, {**_OPTIONS, "HAOP_DATABASES": names}).strip())
 
     def ask(self, old: OldContainer, login: Login, statement: str) -> str:
-        """The answer in a session of that role, with nothing but the server's settings."""
+        """Run a statement as the given role, with only the server's own settings, and return psql's output."""
         variables = {"HAOP_LOGIN": login.user, "HAOP_PASSWORD": login.password, "HAOP_DATABASES": login.database}
         return self._sql(old, statement, {**variables, "PGOPTIONS": "", "HAOP_NEEDS_SUPERUSER": ""})
 
@@ -259,7 +267,7 @@ class OldContainerClient:
             pause=0.2,
             waiting_for=f"{name} to answer",
             hint=hint,
-            progress=lambda: self._work(name),
+            progress=lambda: self._server_activity(name),
         )
 
     def run_script(self, old: OldContainer, script: tuple[str, Mapping[str, str]]) -> None:
@@ -268,15 +276,15 @@ class OldContainerClient:
 
     def drop_roles(self, old: OldContainer, own_names: Sequence[str], superuser: str | None) -> None:
         """Drop haop's database, roles and the superuser it created. A role with objects in another database stays."""
-        lines = [query("adoption/drop_maintenance"), "\\set ON_ERROR_STOP off"]
+        override = [query("adoption/drop_maintenance"), "\\set ON_ERROR_STOP off"]
         for number in range(len(own_names)):
-            lines += [
+            override += [
                 f"\\getenv role HAOP_ROLE_{number}",
                 'REASSIGN OWNED BY :"role" TO CURRENT_USER \\; DROP OWNED BY :"role" \\; DROP ROLE :"role";',
             ]
-        lines += [f'DROP ROLE "{superuser}";'] if superuser else []
+        override += [f'DROP ROLE "{superuser}";'] if superuser else []
         self._sql(
-            old, "\n".join(lines), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own_names)} | _OPTIONS
+            old, "\n".join(override), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own_names)} | _OPTIONS
         )
 
     def remove_volume(self, name: str) -> None:
@@ -285,7 +293,7 @@ class OldContainerClient:
             self._client.remove_volume(name)
 
     def has_volume(self, name: str) -> bool:
-        """Whether the volume or folder exists."""
+        """Return whether the volume or folder exists."""
         return exists(self._client, name)
 
     def remove_container(self, name: str) -> None:
@@ -303,7 +311,7 @@ class OldContainerClient:
             lambda: self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS, seconds=NO_LIMIT_SECONDS),
             deadline=_STOP_SECONDS,
             waiting_for=f"a checkpoint of {old.name}",
-            progress=lambda: self._work(old.id),
+            progress=lambda: self._server_activity(old.id),
         )
 
     def tag(self, old: OldContainer, name: str) -> None:
@@ -322,7 +330,9 @@ class OldContainerClient:
             if self._client.inspect_container(container)["Config"].get("StopSignal") not in _SIGINT:
                 with suppress(APIError):  # it has stopped already
                     run_inside(self._client, container, _FAST_SHUTDOWN, user="postgres", seconds=_STOP_SECONDS)
-            stop_container(self._client, container, "the database", _STOP_SECONDS, lambda: self._work(container))
+            stop_container(
+                self._client, container, "the database", _STOP_SECONDS, lambda: self._server_activity(container)
+            )
 
     def start(self, container: str, restart: str | None) -> None:
         """Start the container with its former restart policy, if that is known."""
@@ -333,69 +343,74 @@ class OldContainerClient:
                 self._client.update_container(container, restart_policy=policy)  # type: ignore[arg-type]  # any name
             self._client.start(container)
 
-    def move(self, container: str, image: str, taken: AdoptedVolume, cluster: str) -> None:
+    def move(self, container: str, image: str, data_volume: AdoptedVolume, cluster: str) -> None:
         """Rename the data directory within its volume to the path that the cluster's nodes use.
 
         Raises:
             HaopError: another container can write to the volume, or the server was not shut down cleanly.
         """
-        foreign_users = [c for c in writers(self._client, taken.volume) if IDENTITY not in c["Labels"]]
+        foreign_users = [c for c in writers(self._client, data_volume.volume) if IDENTITY not in c["Labels"]]
         if others := [c["Names"][0].lstrip("/") for c in foreign_users]:
             raise HaopError(
-                f"container {', '.join(others)} uses {taken.volume}",
+                f"container {', '.join(others)} uses {data_volume.volume}",
                 hint=Hint("stop it, then run haop adopt again", "adopt"),
             )
-        code, output = self._in_volume(_MOVE, image, taken, {"CLUSTER": cluster})
+        code, output = self._in_volume(_MOVE, image, data_volume, {"CLUSTER": cluster})
         if code:
             hint = Hint(f"docker start {container}, then run haop adopt again", "adopt") if code == 3 else None
-            raise HaopError(f"cannot take over {taken.volume}: {output}", hint=hint)
+            raise HaopError(f"cannot take over {data_volume.volume}: {output}", hint=hint)
 
-    def require_no_server(self, taken: AdoptedVolume) -> None:
+    def require_no_server(self, data_volume: AdoptedVolume) -> None:
         """Raise `HaopError` if PostgreSQL runs on the volume: its lock file does not work between containers."""
-        if names := _names(servers(self._client, taken.volume)):
-            raise HaopError(f"container {', '.join(names)} runs PostgreSQL on {taken.volume}")
+        if names := _names(servers(self._client, data_volume.volume)):
+            raise HaopError(f"container {', '.join(names)} runs PostgreSQL on {data_volume.volume}")
 
-    def move_back(self, image: str, state: AdoptionRecord, slots: Sequence[str], settings: str = "") -> None:
+    def move_back(self, image: str, record: AdoptionRecord, slots: Sequence[str], settings: str = "") -> None:
         """Restore the former path and settings of a stopped primary's data directory, and drop these slots.
 
-        One that an upgrade or a dump has made has no former settings, and gets `settings`.
+        A data directory that an upgrade or a dump has made has no former settings, and gets `settings`.
 
         Raises:
             Refused: the volume has no data directory of a primary that was shut down cleanly.
             HaopError: the move failed; it can be retried.
         """
-        taken = state.returned
-        variables = {"SLOTS": " ".join(slots), "ADOPTED_BEFORE": state.taken.before, "ADOPTED_AFTER": state.taken.after}
-        code, output = self._in_volume(_MOVE_BACK, image, taken, variables, settings)
+        data_volume = record.returned
+        variables = {
+            "SLOTS": " ".join(slots),
+            "ADOPTED_BEFORE": record.taken.before,
+            "ADOPTED_AFTER": record.taken.after,
+        }
+        code, output = self._in_volume(_MOVE_BACK, image, data_volume, variables, settings)
         if code:
             kind = Refused if code in {3, 4} else HaopError
             raise kind(
-                f"cannot give back {taken.volume}: {output}", hint=Hint("run it again: haop adopt --undo", "adopt")
+                f"cannot give back {data_volume.volume}: {output}",
+                hint=Hint("run it again: haop adopt --undo", "adopt"),
             )
 
     def _in_volume(
-        self, script: str, image: str, taken: AdoptedVolume, more: Mapping[str, str], settings: str = ""
+        self, script: str, image: str, data_volume: AdoptedVolume, more: Mapping[str, str], settings: str = ""
     ) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
-        variables = {"BEFORE": taken.before, "AFTER": taken.after, "NOTE": NOTE, **more}
-        selinux.share(self._client, image, taken.volume)
+        variables = {"BEFORE": data_volume.before, "AFTER": data_volume.after, "NOTE": NOTE, **more}
+        selinux.share(self._client, image, data_volume.volume)
         helper = temporary.container(
             self._client,
             image,
             ["sh", "-c", script],
-            {"binds": [f"{taken.volume}:/volume"]},
+            {"binds": [f"{data_volume.volume}:/volume"]},
             keep_volumes=True,  # the user's volume may be an anonymous one
             user="root",
             environment=variables,
         )
-        with translate_errors(f"move the data in {taken.volume}"), helper as created:
+        with translate_errors(f"move the data in {data_volume.volume}"), helper as created:
             if settings:  # not in a variable: they may be secret
                 self._client.put_archive(created, "/", packed({PurePosixPath("settings.conf"): settings}))
             code, output = temporary.run(self._client, created, _STOP_SECONDS)
         return code, " / ".join(output.splitlines()[-3:])
 
     def variables(self, found: Mapping[str, Any]) -> list[tuple[str, str]]:
-        """The variables of a container, and of the running ones of its Compose project."""
+        """Return the environment variables of a container and of the running containers of its Compose project."""
         configs = [found["Config"]]
         if stack := (found["Config"]["Labels"] or {}).get(_STACK):
             with translate_errors(f"inspect the containers of {stack}"):
@@ -403,7 +418,7 @@ class OldContainerClient:
             configs += [details["Config"] for _, details in listing.inspected(self._client, listed)]
         return [pair for config in configs for pair in _variables(config)]
 
-    def _work(self, container: str) -> list[Work]:
+    def _server_activity(self, container: str) -> list[Work]:
         listing = self._shell(container, work.LIST_PROCESSES, "postgres")
         return work.of_processes("the database", work.parse(listing), listing)
 
@@ -432,8 +447,8 @@ class OldContainerClient:
             raise HaopError(f"the database does not answer: {output}", output=output)
         return done.out
 
-    def _from_files(self, container: str, environment: Mapping[str, str]) -> dict[str, str]:
-        """The image's variables that NAME_FILE gives; one whose file cannot be read is unknown."""
+    def _variables_from_files(self, container: str, environment: Mapping[str, str]) -> dict[str, str]:
+        """Return the values that the image's NAME_FILE variables point to, skipping unreadable files."""
         found = {}
         for name in READ_VARIABLES:
             with suppress(HaopError):  # the login that needs the variable reports its failure
@@ -476,7 +491,7 @@ def connect_client() -> Iterator[OldContainerClient]:
 
 
 def _facts_query(old: OldContainer) -> str:
-    """adopt.sql, with a substitute for each thing that the server's version lacks."""
+    """Return `adopt.sql`, with a substitute for each function or view that the server's version lacks."""
     text, version = query("adoption/adopt"), float(old.version)
     substitutes = (
         (15, "datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid)", "true"),
@@ -497,7 +512,7 @@ def _names(containers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
     return tuple(sorted(each["Names"][0].lstrip("/") for each in containers))
 
 
-def _project(labels: Mapping[str, str]) -> ComposeProject | None:
+def _compose_project(labels: Mapping[str, str]) -> ComposeProject | None:
     if not all(labels.get(key) for key in (_STACK, _FOLDER, _FILES)):
         return None
     files, env_files = (tuple(filter(None, labels.get(key, "").split(","))) for key in (_FILES, _ENV_FILES))
@@ -509,13 +524,13 @@ def _is_public(host: Mapping[str, Any]) -> bool:
     return any(not address.startswith(("127.", "::1")) for address in addresses)
 
 
-def _policy(policy: Mapping[str, Any]) -> str:
+def _restart_policy(policy: Mapping[str, Any]) -> str:
     name, count = policy.get("Name") or "no", policy.get("MaximumRetryCount") or 0
     return f"{name}:{count}" if count else str(name)
 
 
-def _published(bindings: Mapping[str, Any]) -> dict[int, tuple[str, int]]:
-    """Each port of the container with its published address and port; ports that Docker chose are left out."""
+def _published_ports(bindings: Mapping[str, Any]) -> dict[int, tuple[str, int]]:
+    """Return the published address and port for each port of the container, except for ports that Docker chose."""
     found = {}
     for inside, outside in bindings.items():
         port, _, protocol = inside.partition("/")

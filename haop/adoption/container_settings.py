@@ -1,4 +1,4 @@
-"""What the old server could reach, for the nodes: mounts, networks, names, variables; and its limits. Pure."""
+"""Carries the old container's settings over to the nodes: mounts, networks, DNS, variables and limits. Pure."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -14,20 +14,22 @@ from haop.model.config.sections import SERVER_ENV, SURROUNDINGS, ComposeSpec
 
 # Mounts that are read only when a database is initialised, whose settings are carried over, or that serve the clients.
 _UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql", "/var/run/postgresql", "/run/postgresql")
-_OF_NODES = ("/var/lib/postgresql", "/var/lib/haop", "/etc/haop", "/run/haop", "/dev/shm")  # noqa: S108 - a mount point
+_NODE_MOUNT_POINTS = ("/var/lib/postgresql", "/var/lib/haop", "/etc/haop", "/run/haop", "/dev/shm")  # noqa: S108 - a mount point
 _DEFAULT_SHM_BYTES = 2**28
 # Values that python-dotenv and Compose both read from .env, between single quotes.
 VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
 
 
-def of_nodes(compose: ComposeSpec, old: OldContainer, server: OldServer, taken: AdoptedVolume) -> ComposeSpec:
-    """The table `[compose]`, with what the old container had."""
+def of_nodes(compose: ComposeSpec, old: OldContainer, server: OldServer, data_volume: AdoptedVolume) -> ComposeSpec:
+    """Return the table `[compose]` with the old container's limits, mounts, networks and DNS settings."""
     return replace(
         compose,
         memory=f"{old.memory >> 20}m" if old.memory else None,
         cpus=old.cpus or None,
         shm_size=f"{max(old.shm_size, _DEFAULT_SHM_BYTES) >> 20}m",
-        volumes=tuple(_entry(mount) for mount in _other_mounts(old, server, taken) if _is_carried(mount, taken)),
+        volumes=tuple(
+            _volume_entry(mount) for mount in _other_mounts(old, server, data_volume) if _is_carried(mount, data_volume)
+        ),
         # A node on the application's network keeps `docker compose down` from removing it.
         networks=tuple(old.networks) if server.connects_out else (),
         extra_hosts=old.extra_hosts,
@@ -37,16 +39,19 @@ def of_nodes(compose: ComposeSpec, old: OldContainer, server: OldServer, taken: 
 
 
 def variables(old: OldContainer) -> dict[str, str]:
-    """The keys of `.env` with the server's variables, which may be secret."""
+    """Return the `.env` entries that pass the old container's variables to the servers. They may be secret."""
     found = service_keys.of_servers(old.own_environment).items()
     return {SERVER_ENV + name: value for name, value in found if _is_storable(name, value)}
 
 
 def remarks(
-    old: OldContainer, server: OldServer, compose: ComposeSpec, taken: AdoptedVolume, config: Mapping[str, Any]
+    old: OldContainer, server: OldServer, compose: ComposeSpec, data_volume: AdoptedVolume, config: Mapping[str, Any]
 ) -> Iterator[Remark]:
-    """What the nodes get, and what not; `config` is the Compose service, if it is adopted in place."""
-    left = [mount.at for mount in _other_mounts(old, server, taken) if not _is_carried(mount, taken)]
+    """Yield remarks on which container settings the nodes get, and which they do not.
+
+    `config` is the Compose service, if it is adopted in place.
+    """
+    left = [mount.at for mount in _other_mounts(old, server, data_volume) if not _is_carried(mount, data_volume)]
     own = service_keys.of_servers(old.own_environment)
     lost = [name for name, value in own.items() if value and not _is_storable(name, value)]
     limits = [f"memory {compose.memory}" if old.memory else "", f"cpus {old.cpus:g}" if old.cpus else ""]
@@ -77,7 +82,9 @@ def remarks(
             message=f"the nodes do not get these mounts: {', '.join(left)}",
             hint="check whether archive_command or another setting needs them",
         )
-    if private := [m.at for m in _other_mounts(old, server, taken) if m.is_private and _is_carried(m, taken)]:
+    if private := [
+        m.at for m in _other_mounts(old, server, data_volume) if m.is_private and _is_carried(m, data_volume)
+    ]:
         yield Remark(
             code="private-mounts",
             message=f"with SELinux the nodes cannot use these mounts, which have the option Z: {', '.join(private)}",
@@ -92,7 +99,8 @@ def remarks(
         yield Remark(
             code="own-network",
             message="the nodes have a network of their own: a server cannot connect to your other services",
-            hint=f"before you use postgres_fdw or dblink, set under [compose] in haop.toml: networks = {_list(old)}",
+            hint=f"before you use postgres_fdw or dblink, set under [compose] in haop.toml: "
+            f"networks = {_networks_as_toml(old)}",
         )
     if old.networks and all(old.networks.values()):
         yield Remark(
@@ -107,28 +115,28 @@ def remarks(
         )
 
 
-def _list(old: OldContainer) -> str:
+def _networks_as_toml(old: OldContainer) -> str:
     return str(list(old.networks)).replace("'", '"')
 
 
-def _other_mounts(old: OldContainer, server: OldServer, taken: AdoptedVolume) -> list[Mount]:
+def _other_mounts(old: OldContainer, server: OldServer, data_volume: AdoptedVolume) -> list[Mount]:
     return [
         mount
         for mount in old.mounts
-        if mount.at != taken.mount
-        and not (mount.anonymous and mount.at.startswith(_OF_NODES))  # the image declares it
+        if mount.at != data_volume.mount
+        and not (mount.anonymous and mount.at.startswith(_NODE_MOUNT_POINTS))  # the image declares it
         and not _is_below(mount.at, *_UNUSED)
         and not (mount.at.endswith(".conf") and _is_below(mount.at, server.data))
     ]
 
 
-def _is_carried(mount: Mount, taken: AdoptedVolume) -> bool:
-    is_taken = _is_below(mount.source, taken.volume) or _is_below(mount.at, *_OF_NODES)
-    is_valid = re.fullmatch(SURROUNDINGS["volumes"][0], _entry(mount))
+def _is_carried(mount: Mount, data_volume: AdoptedVolume) -> bool:
+    is_taken = _is_below(mount.source, data_volume.volume) or _is_below(mount.at, *_NODE_MOUNT_POINTS)
+    is_valid = re.fullmatch(SURROUNDINGS["volumes"][0], _volume_entry(mount))
     return bool(is_valid) and not (is_taken or mount.anonymous or mount.source.endswith("docker.sock"))
 
 
-def _entry(mount: Mount) -> str:
+def _volume_entry(mount: Mount) -> str:
     return f"{mount.source}:{mount.at}{':ro' if mount.read_only else ''}"
 
 

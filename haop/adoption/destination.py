@@ -1,4 +1,4 @@
-"""Whether the service, as the user's own files declare it, can run on the data, and where it looks for them."""
+"""Checks for `haop adopt --undo` that the service without the override can find the data and run on them."""
 
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
@@ -22,62 +22,64 @@ from haop.system.progress import Progress
 _REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that is missing
 
 
-def find(cluster: Cluster, state: AdoptionRecord, adopted: str, progress: Progress) -> AdoptedVolume | None:
-    """Where a service that no longer has the `adopted` version gets the cluster's data; None if it has that version.
+def find(cluster: Cluster, record: AdoptionRecord, adopted: str, progress: Progress) -> AdoptedVolume | None:
+    """Return where the service expects the cluster's data after an undo; None if it still has the `adopted` version.
 
     It pulls or builds the service's image, if need be.
 
     Raises:
         Refused: the service would not start, or on an empty database; the hint says what to write.
     """
-    assert state.override
-    spec, lines, containers = cluster.project.spec, state.override, cluster.runtime.containers("db1")
+    assert record.override
+    spec, override, containers = cluster.project.spec, record.override, cluster.runtime.containers("db1")
     present = str(spec.postgres)
     try:
-        service = without_override.service(lines, cluster.project.dot_haop)
-        image = service.get("image") or f"{lines.project.name}-{lines.service}"
+        service = without_override.service(override, cluster.project.dot_haop)
+        image = service.get("image") or f"{override.project.name}-{override.service}"
         if "build" not in service:
             pull_missing(containers, image, progress.step, service.get("platform"))
         elif _variables(containers, image).get("PG_MAJOR") != present:
             with (
-                progress.step(f"build {lines.service}"),
-                without_override.user_project(lines, cluster.project.dot_haop) as own,
+                progress.step(f"build {override.service}"),
+                without_override.user_project(override, cluster.project.dot_haop) as user_project,
             ):
-                compose_project.build(own, lines.service)
+                compose_project.build(user_project, override.service)
     except CommandFailed as error:
         hint = _then_undo("remove the cause")
-        raise Refused(f"{lines.service} would not start without haop's lines: {error.message}", hint=hint) from error
+        raise Refused(f"{override.service} would not start without haop's lines: {error.message}", hint=hint) from error
     version = _variables(containers, image).get("PG_MAJOR")
-    has_other_library = _has_other_library(containers, image, node_image(spec))  # also after a minor upgrade
-    if version == adopted and (state.dump or (adopted == present and not has_other_library)):
-        _require_mount(lines, service, state.taken)
+    has_other_libc = _has_other_libc(containers, image, node_image(spec))  # also after a minor upgrade
+    if version == adopted and (record.dump or (adopted == present and not has_other_libc)):
+        _require_mount(override, service, record.taken)
         return None
     if "db1" not in spec.application.volumes:
         hint = Hint("give db1 its volume in haop.toml again, then: haop up", "up")
         raise Refused("db1 no longer has a volume that outlasts the cluster", hint=hint)
-    place = data_volume_of(containers, image, service, spec.postgres)
+    data_volume = data_volume_of(containers, image, service, spec.postgres)
     if version != present:
         problem = f"has PostgreSQL {version or 'of an unknown version'}, but the cluster's data are of {present}"
-    elif not place or place.volume != spec.application.volumes["db1"]:
+    elif not data_volume or data_volume.volume != spec.application.volumes["db1"]:
         problem = f"would not find the cluster's data, which are in {spec.application.volumes['db1']}"
-    elif PurePosixPath(place.before).is_relative_to(place.after):
+    elif PurePosixPath(data_volume.before).is_relative_to(data_volume.after):
         problem = "has the folder of db1 as its PGDATA"
-    elif has_other_library:
+    elif has_other_libc:
         problem = "has another C library than the nodes, so its indexes of text would be wrong"
     else:
-        _require_valid_command(containers, image, service, place)
-        return place
-    raise Refused(f"in your Compose files, {lines.service} {problem}", hint=_what_to_write(cluster, state, service))
+        _require_valid_command(containers, image, service, data_volume)
+        return data_volume
+    raise Refused(
+        f"in your Compose files, {override.service} {problem}", hint=_compose_edit_hint(cluster, record, service)
+    )
 
 
 def _variables(containers: Containers, image: str) -> dict[str, str]:
     return dict(entry.partition("=")[::2] for entry in containers.image_environment(image))
 
 
-def _has_other_library(containers: Containers, image: str, of_nodes: str) -> bool:
-    if containers.image_id(of_nodes) in {None, containers.image_id(image)}:
+def _has_other_libc(containers: Containers, image: str, nodes_image: str) -> bool:
+    if containers.image_id(nodes_image) in {None, containers.image_id(image)}:
         return False
-    return _has_musl(containers, image) != _has_musl(containers, of_nodes)
+    return _has_musl(containers, image) != _has_musl(containers, nodes_image)
 
 
 def _has_musl(containers: Containers, image: str) -> bool:
@@ -86,26 +88,30 @@ def _has_musl(containers: Containers, image: str) -> bool:
 
 
 def data_volume_of(containers: Containers, image: str, service: Mapping[str, Any], major: int) -> AdoptedVolume | None:
+    """Return the volume and path of the service's PGDATA; None if no mount contains it."""
     data = service.get("environment", {}).get("PGDATA") or _variables(containers, image).get("PGDATA", "")
     mounts = [Mount(mount.get("source", ""), str(PurePosixPath(mount["target"]))) for mount in service["volumes"]]
     of_image = Mount("", layout(major).mount)  # Docker puts an empty volume there, unless the service has one
     return AdoptedVolume.of([*mounts, of_image], data, major)
 
 
-def _require_mount(lines: Override, service: Mapping[str, Any], taken: AdoptedVolume) -> None:
-    """With another volume, as after a rename of the project, the single container would create an empty database."""
-    if not compose_project.mounts_of_volume(service, taken.volume):
-        hint = f"mount it at {taken.mount}"
-        if not taken.volume.startswith("/"):
-            keys = f"name: {taken.volume} and external: true"
+def _require_mount(override: Override, service: Mapping[str, Any], data_volume: AdoptedVolume) -> None:
+    """Refuse a service that does not mount the adopted volume.
+
+    With another volume, as after a rename of the project, the single container would create an empty database.
+    """
+    if not compose_project.mounts_of_volume(service, data_volume.volume):
+        hint = f"mount it at {data_volume.mount}"
+        if not data_volume.volume.startswith("/"):
+            keys = f"name: {data_volume.volume} and external: true"
             hint += f"; if the folder was renamed, give the volume {keys} under the top-level key volumes"
-        raise Refused(f"in your Compose files, {lines.service} does not mount {taken.volume}", hint=hint)
+        raise Refused(f"in your Compose files, {override.service} does not mount {data_volume.volume}", hint=hint)
 
 
 def _require_valid_command(
-    containers: Containers, image: str, service: Mapping[str, Any], place: AdoptedVolume
+    containers: Containers, image: str, service: Mapping[str, Any], data_volume: AdoptedVolume
 ) -> None:
-    """The new version may reject an option, or a line of a mounted file that an option names."""
+    """Refuse if the image's PostgreSQL rejects an option of the service's command, or a file that an option names."""
     options = [*(service.get("command") or ())]
     if options and Path(options[0]).name == "postgres":
         del options[0]
@@ -115,7 +121,7 @@ def _require_valid_command(
     binds = [
         f"{mount['source']}:{mount['target']}:ro"
         for mount in service["volumes"]
-        if (source := mount.get("source", place.volume)) != place.volume
+        if (source := mount.get("source", data_volume.volume)) != data_volume.volume
         and (Path(source).is_file() or exists(client, source))
     ]
     argv = ["postgres", "-C", "port", "-D", "/", "-c", "config_file=/dev/null", *options]
@@ -127,7 +133,7 @@ def _require_valid_command(
         raise Refused(f"{image} rejects the service's settings: {' / '.join(output.splitlines()[-3:])}", hint=hint)
 
 
-def _what_to_write(cluster: Cluster, state: AdoptionRecord, service: Mapping[str, Any]) -> str:
+def _compose_edit_hint(cluster: Cluster, record: AdoptionRecord, service: Mapping[str, Any]) -> str:
     spec = cluster.project.spec
     volume, mount, image = spec.application.volumes["db1"], layout(spec.postgres).mount, node_image(spec)
     steps = []
@@ -145,8 +151,8 @@ def _what_to_write(cluster: Cluster, state: AdoptionRecord, service: Mapping[str
         steps.append("remove PGDATA")
     if not steps:
         steps.append(f"use an image of PostgreSQL {spec.postgres}, and mount nothing else below {mount}")
-    if state.dump:
-        steps.append(f"or return to PostgreSQL {state.dump.version}, without the writes since the adoption")
+    if record.dump:
+        steps.append(f"or return to PostgreSQL {record.dump.version}, without the writes since the adoption")
     return _then_undo("; ".join(steps))
 
 

@@ -1,4 +1,4 @@
-"""A PostgreSQL that is too old for a cluster: its dump is restored into a new volume, with the image of a newer one.
+"""Adopts a PostgreSQL that is too old for a cluster, by restoring its dump into a new volume with a newer version.
 
 The rehearsal dumps the running server. The final dump is of a server on a copy of the stopped one's files, so no client
 can write meanwhile, and the old volume is only read. The steps are in `templates/adoption/adopt.sh.j2`.
@@ -61,7 +61,9 @@ def target(
     *,
     platform: str | None,
 ) -> Target:
-    """The operator's choice; by default that of `haop init`, in the old image's variant. Pulls the image.
+    """Choose the version and the image to restore into, and pull the image.
+
+    The default is the version of `haop init`, in the old image's variant.
 
     Raises:
         Refused: the image cannot be pulled, or has another version or an unsupported one.
@@ -81,7 +83,7 @@ def target(
 
 
 def rejected_settings(containers: Containers, chosen: Target, settings: Mapping[str, str]) -> list[str]:
-    """The settings whose name or value the new version does not know."""
+    """Return the names of the settings whose name or value the new version rejects."""
     file = PurePosixPath("/tmp/all.conf"), settings_text(settings)  # noqa: S108 - in a temporary container
     _, output = containers.run_once(chosen.image or f"postgres:{chosen.postgres}", ["sh", "-c", _REJECTED], file) or (
         0,
@@ -92,7 +94,7 @@ def rejected_settings(containers: Containers, chosen: Target, settings: Mapping[
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transfer:
-    """The copy of an old server's databases into the volume of db1."""
+    """The dump of an old server's databases, and its restore into the volume of db1."""
 
     containers: Containers
     spec: ClusterSpec
@@ -108,10 +110,12 @@ class Transfer:
         """
         begun, network = SYSTEM_CLOCK.monotonic(), f"container:{self.old.id}"
         try:
-            with progress.step(f"rehearse the dump and its restore into PostgreSQL {self.spec.postgres}") as say:
-                with _on_old(self.containers, self.spec, self.old.image, self.taken, "copy") as job:
+            with progress.step(f"rehearse the dump and its restore into PostgreSQL {self.spec.postgres}") as report:
+                with _job_on_old_volume(self.containers, self.spec, self.old.image, self.taken, "copy") as job:
                     job.until()
-                lines = self._on_new("rehearse", say, network, {"HAOP_PASSWORD": password, "HAOP_VOLUME": _SCRATCH}, {})
+                lines = self._run_on_new_image(
+                    "rehearse", report, network, {"HAOP_PASSWORD": password, "HAOP_VOLUME": _SCRATCH}, {}
+                )
         except StepFailed as error:
             hint = "correct that in the old database; or choose another version or image: --postgres, --image"
             raise Refused(f"the rehearsal failed; {self.old.name} is unchanged: {error.message}", hint=hint) from error
@@ -133,18 +137,25 @@ class Transfer:
         paths = layout(self.spec.postgres, adopted=True)
         environment = {**variables, "HAOP_SETUP": script, "HAOP_VOLUME": _VOLUME}
         environment["PGDATA"] = _VOLUME + paths.data.removeprefix(paths.mount)
-        with _on_old(
+        with _job_on_old_volume(
             self.containers, self.spec, self.old.image, self.taken, "serve", environment=self._environment
-        ) as copy:
+        ) as old_server:
             with progress.step(f"start PostgreSQL {self.old.version} on a copy of {self.taken.volume}"):
-                (found,) = values(copy.until("serving"), "checksum")
-            with progress.step(f"restore its dump into PostgreSQL {self.spec.postgres}, compare the rows") as say:
+                (found,) = values(old_server.until("serving"), "checksum")
+            with progress.step(f"restore its dump into PostgreSQL {self.spec.postgres}, compare the rows") as report:
                 network = f"container:{self.spec.name}-adopt-serve"
-                self._on_new("restore", say, network, environment, {self.spec.application.volumes["db1"]: _VOLUME})
+                self._run_on_new_image(
+                    "restore", report, network, environment, {self.spec.application.volumes["db1"]: _VOLUME}
+                )
         return found
 
-    def _on_new(
-        self, step: str, say: Callable[[str], None], network: str, more: Mapping[str, str], volumes: Mapping[str, str]
+    def _run_on_new_image(
+        self,
+        step: str,
+        report: Callable[[str], None],
+        network: str,
+        more: Mapping[str, str],
+        volumes: Mapping[str, str],
     ) -> list[str]:
         encoding, collate, ctype = self.server.locale
         options = (f"--encoding={encoding}", "--locale=C", f"--lc-collate={collate}", f"--lc-ctype={ctype}")
@@ -152,7 +163,7 @@ class Transfer:
             self.containers,
             node_image(self.spec),
             _argv(self.spec, step, *options),
-            lambda line: say(line.removeprefix("haop: ")) if line.startswith("haop: ") else None,
+            lambda line: report(line.removeprefix("haop: ")) if line.startswith("haop: ") else None,
             environment={**self._environment, **more},
             folders={},
             volumes_from=None,
@@ -182,30 +193,30 @@ class Transfer:
         }
 
 
-def checksum(containers: Containers, spec: ClusterSpec, taken: AdoptedVolume) -> str:
-    """A text that changes whenever a server starts on the old data."""
-    with _on_old(containers, spec, node_image(spec), taken, "checksum") as job:
+def checksum(containers: Containers, spec: ClusterSpec, data_volume: AdoptedVolume) -> str:
+    """Return a checksum that changes whenever a server starts on the old data directory."""
+    with _job_on_old_volume(containers, spec, node_image(spec), data_volume, "checksum") as job:
         return values(job.until(), "checksum")[0]
 
 
 @contextmanager
-def _on_old(
+def _job_on_old_volume(
     containers: Containers,
     spec: ClusterSpec,
     image: str,
-    taken: AdoptedVolume,
+    data_volume: AdoptedVolume,
     step: str,
     *,
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[RunningJob]:
-    selinux.share(containers.client, image, taken.volume)
+    selinux.share(containers.client, image, data_volume.volume)
     output = run_isolated(
         containers,
         image,
         _argv(spec, step),
         lambda _: None,
-        environment={**(environment or {}), "HAOP_VOLUME": _SCRATCH, "HAOP_OLD": f"{_OLD}/{taken.before}"},
-        folders={taken.volume: _OLD},
+        environment={**(environment or {}), "HAOP_VOLUME": _SCRATCH, "HAOP_OLD": f"{_OLD}/{data_volume.before}"},
+        folders={data_volume.volume: _OLD},
         volumes_from=None,
         capabilities=_CAPABILITIES,
         purpose=f"adopt-{step}",
@@ -219,5 +230,6 @@ def _argv(spec: ClusterSpec, *arguments: str) -> tuple[str, ...]:
 
 
 def settings_text(settings: Mapping[str, str]) -> str:
+    """Return the settings as lines of `postgresql.conf`, skipping values with a line break."""
     escaped = {name: value.replace("\\", "\\\\").replace("'", "''") for name, value in settings.items()}
     return "".join(f"{name} = '{value}'\n" for name, value in escaped.items() if "\n" not in value)

@@ -70,7 +70,7 @@ class OldContainer:
 
     @property
     def needs_dump(self) -> bool:
-        """Whether no cluster can run on its data directory."""
+        """Whether the container's PostgreSQL is too old for a cluster, so that its data must be dumped."""
         return float(self.version) < POSTGRES_VERSIONS[0]
 
 
@@ -127,11 +127,12 @@ class OldServer:
 
     @classmethod
     def from_rows(cls, row: Mapping[str, Any]) -> Self:
+        """Build the facts from the JSON object that `adopt.sql` returns."""
         lists = ("tablespaces", "slots", "rules", "sources", "locale", "closed", "logical_slots", "subscriptions")
         row = dict(row)
-        hidden, options = row.pop("hidden"), _options(row.pop("command_line"))
+        hidden, options = row.pop("hidden"), _command_line_settings(row.pop("command_line"))
         visible = {name.lower() for name in row["settings"]}
-        parts = {
+        converted = {
             "settings": {name: value for name, value in (hidden | options).items() if name not in visible}
             | row["settings"],
             "pending": tuple(row["pending"]),
@@ -139,7 +140,7 @@ class OldServer:
             "roles": tuple(OldRole(**role) for role in row["roles"]),
             "hba_trust_lines": tuple(map(tuple, row["hba_trust_lines"])),
         } | {name: tuple(row[name]) for name in lists}
-        return cls(**{**row, **parts})
+        return cls(**{**row, **converted})
 
     def role(self, name: str) -> OldRole | None:
         return next((role for role in self.roles if role.name == name), None)
@@ -150,10 +151,10 @@ class OldServer:
         return tuple(database.name for database in self.databases)
 
 
-def _options(command_line: str) -> dict[str, str]:
-    """The settings in `postmaster.opts`.
+def _command_line_settings(command_line: str) -> dict[str, str]:
+    """Return the settings on the server's command line, as `postmaster.opts` has it.
 
-    >>> _options('/bin/postgres "-c" "shop.name=a b" "--work-mem=8MB" "-cTimeZone=UTC" "-N" "7"')
+    >>> _command_line_settings('/bin/postgres "-c" "shop.name=a b" "--work-mem=8MB" "-cTimeZone=UTC" "-N" "7"')
     {'shop.name': 'a b', 'work_mem': '8MB', 'timezone': 'UTC'}
     """
     found = re.findall(r""""(?:-c" "|-c|--)([\w.-]+)=(.*?)"(?= "|$)""", command_line.strip())
@@ -173,7 +174,7 @@ class Remark:
 class Placement:
     """The override in its chosen file, and a command that starts the application with it."""
 
-    lines: Override
+    lines: Override  # the override, with its chosen file
     command: str  # in the folder of the Compose project
     remarks: tuple[Remark, ...]  # on other starts
 

@@ -29,10 +29,10 @@ class AdoptionFeature(Feature):
         database_service.restore_files(cluster, progress)
         after_move.apply_rename(cluster.project, progress)
         after_move.reclaim(cluster, progress)
-        state = AdoptionRecord.read(cluster.project.root)
-        if not (state and state.override):
+        record = AdoptionRecord.read(cluster.project.root)
+        if not (record and record.override):
             return cluster
-        return passwords.add_own_superuser(renamed.apply_rename(cluster, state, progress), state)
+        return passwords.add_own_superuser(renamed.apply_rename(cluster, record, progress), record)
 
     def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
         if cluster.project.spec.application.volumes:
@@ -41,7 +41,10 @@ class AdoptionFeature(Feature):
             new_machine.prepare(cluster, progress)
 
     def before_replacement(self, cluster: Cluster) -> None:
-        """Only the present data can show which of the application's variables is its password."""
+        """Record the application's passwords before the data are replaced.
+
+        Only the present data can show which of the application's variables is its password.
+        """
         if cluster.project.spec.application.shares_machine:
             from haop.adoption import passwords
 
@@ -78,7 +81,7 @@ class AdoptionFeature(Feature):
         passwords.set_new(cluster)
 
     def find_passwords(self, cluster: Cluster) -> bool:
-        """The application may have given its role a new password."""
+        """Record any new password that the application has given its role; return False if it does not run here."""
         if not cluster.project.spec.application.shares_machine:
             return False
         from haop.adoption import passwords
@@ -88,7 +91,7 @@ class AdoptionFeature(Feature):
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         application = cluster.project.spec.application
-        # The hosts' monitoring has no applied copy, nor the application's files.
+        # The hosts' monitoring has no applied configuration, nor the application's files.
         is_moved = application.service and application.hosts_endpoint and cluster.project.is_applied
         if not (application.shares_machine or application.volumes or is_moved):
             return

@@ -12,9 +12,8 @@ from typing import Any
 
 from haop.adoption import placeholder_volume
 from haop.adoption.container import connect_client
-from haop.application import override_file, override_record, override_text, relocation, start_command
+from haop.application import database_image, override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
-from haop.application.database_image import declared
 from haop.application.override import Override
 from haop.cluster import Cluster, adopted_volume
 from haop.docker.containers import ADOPTED_SERVICE_OF
@@ -34,8 +33,11 @@ _REMOVAL_SHOWN = timedelta(days=1)
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """The guard has no record of the adoption, and sees only the first three."""
-    yield from _stopped(cluster, status)
+    """Yield the findings about the adopted service: its container, override, image, volume and passwords.
+
+    The guard has no adoption record, and sees only stopped nodes, outdated clients and differing passwords.
+    """
+    yield from _stopped_with_stack(cluster, status)
     yield from _outdated_clients(cluster)
     for role in cluster.accounts.held_passwords:
         yield _note(
@@ -43,78 +45,83 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
             message=f"{role} has the password in your application's variables; haop's own .env has another one",
         )
     root = cluster.project.root
-    if not ((state := AdoptionRecord.read(root)) and state.override and state.done):
+    if not ((record := AdoptionRecord.read(root)) and record.override and record.done):
         return
-    if relocation.has_moved(state.override, root):
-        yield _folder_moved(state.override, Severity.WARNING if state.taken.volume.startswith("/") else Severity.INFO)
+    if relocation.has_moved(record.override, root):
+        yield _folder_moved(record.override, Severity.WARNING if record.taken.volume.startswith("/") else Severity.INFO)
         return
     with connect_client() as docker:
-        yield from _replaced(state.override, docker.of_service(state.override))
-    at = placeholder_volume.deleted_at(cluster, state)
+        yield from _replaced(record.override, docker.of_service(record.override))
+    at = placeholder_volume.deleted_at(cluster, record)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
         advice = "for an empty one: haop adopt --afresh"
         yield _note(
             code="data-kept", message=f"docker compose down --volumes has deleted no data of the database; {advice}"
         )
-    yield from _other_image(cluster, state, state.override)
+    yield from _image_changed(cluster, record, record.override)
 
 
 def of_override_over_hosts(project: Project) -> Iterator[Finding]:
-    """An older checkout has no lines, or those for the cluster that has moved here."""
-    if not (lines := override_record.override_of(project)):
+    """Yield a note if the application's folder has moved, or lacks the override for this cluster over hosts.
+
+    An older checkout has no override, or the one from before the move.
+    """
+    if not (override := override_record.override_of(project)):
         return
-    if relocation.has_moved(lines, project.root):
-        yield _folder_moved(lines, Severity.INFO)
-    elif not override_file.is_for_hosts(lines):
-        missing = f"haop's lines for {project.spec.name} are missing in {Path(lines.file).name}"
-        advice = f"before the next docker compose up, run: haop adopt {lines.service}"
+    if relocation.has_moved(override, project.root):
+        yield _folder_moved(override, Severity.INFO)
+    elif not override_file.is_for_hosts(override):
+        missing = f"haop's lines for {project.spec.name} are missing in {Path(override.file).name}"
+        advice = f"before the next docker compose up, run: haop adopt {override.service}"
         yield _note(code="lines-missing", message=f"{missing}; {advice}")
 
 
 def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
-    """`service` and `port` only describe an adopted service: its Compose file decides, and `haop up` cannot.
+    """Yield a note if `service` or `port` under `[endpoint]` differs from the adopted service.
+
+    These keys only describe the service: its Compose file decides, and `haop up` cannot.
 
     The application works nevertheless, so no exit code changes.
     """
     project = cluster.project
-    if not ((lines := override_record.override_of(project)) and (named := override_file.named_folder(lines))):
+    if not ((override := override_record.override_of(project)) and (named := override_file.named_folder(override))):
         return
     if named.resolve() != project.root:  # the service leads to another cluster
         return
     endpoint = project.spec.endpoint
-    if not endpoint or endpoint.service != lines.service:
+    if not endpoint or endpoint.service != override.service:
         said = f"the service {endpoint.service}" if endpoint and endpoint.service else "no service"
-        problem = f"[endpoint] in haop.toml names {said}, but the application connects to {lines.service}"
-        yield _note(code="endpoint-differs", message=f'{problem}; write service = "{lines.service}" there')
+        problem = f"[endpoint] in haop.toml names {said}, but the application connects to {override.service}"
+        yield _note(code="endpoint-differs", message=f'{problem}; write service = "{override.service}" there')
     elif container := cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name):
-        yield from of_port(endpoint.port, lines, container["HostConfig"]["PortBindings"] or {})
+        yield from of_port(endpoint.port, override, container["HostConfig"]["PortBindings"] or {})
 
 
-def of_port(port: int, lines: Override, bindings: Mapping[str, Any]) -> Iterator[Finding]:
-    """Compare `endpoint.port` with Docker's port bindings of the service. Pure."""
-    published = [each["HostPort"] for each in bindings.get(f"{override_text.port(lines.text)}/tcp") or ()]
+def of_port(port: int, override: Override, bindings: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield a note if `endpoint.port` differs from the port that the service publishes. Pure."""
+    published = [each["HostPort"] for each in bindings.get(f"{override_text.port(override.text)}/tcp") or ()]
     if not all(each.isdecimal() and int(each) for each in published):  # Docker chooses one
         return
     if str(port) in published or not (port or published):
         return
     actual = published[0] if published else "0"
     message = (
-        f"[endpoint] in haop.toml has port = {port}, but {lines.service} publishes "
+        f"[endpoint] in haop.toml has port = {port}, but {override.service} publishes "
         f"{f'port {actual}' if published else 'no port'}: your Compose file decides that"
     )
     yield _note(code="endpoint-differs", message=f"{message}; publish the port there, or write port = {actual}")
 
 
 def clients_version(cluster: Cluster) -> float:
-    """The major version of psql and pg_dump in the service; that of the nodes if it is unknown."""
+    """Return the major version of psql and pg_dump in the adopted service; the nodes' version if it is unknown."""
     found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
     with suppress(ValueError):
         return float((found and _major(found)) or "")
     return cluster.project.spec.postgres
 
 
-def _folder_moved(lines: Override, severity: Severity) -> Finding:
-    message = f"the application's folder is no longer {lines.project.folder}; to follow it: haop up"
+def _folder_moved(override: Override, severity: Severity) -> Finding:
+    message = f"the application's folder is no longer {override.project.folder}; to follow it: haop up"
     return Finding(code="folder-moved", severity=severity, message=message)
 
 
@@ -122,12 +129,12 @@ def _note(*, code: str, message: str) -> Finding:
     return Finding(code=code, severity=Severity.INFO, message=message)
 
 
-def _stopped(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+def _stopped_with_stack(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not application_stack.stopped_at(cluster.project):
         return
     if not any(node.service.put_back for node in status.nodes):
-        lines = override_record.override_of(cluster.project)
-        command = start_command.command(lines) if lines else "docker compose up --detach"
+        override = override_record.override_of(cluster.project)
+        command = start_command.command(override) if override else "docker compose up --detach"
         yield _note(code="stopped-with-stack", message=f"the nodes were stopped with your stack; to start: {command}")
     for name in cluster.project.spec.application.volumes:
         if status.node(name).service.state is State.STOPPED and (
@@ -157,15 +164,15 @@ def _major(container: Mapping[str, Any]) -> str | None:
     return dict(entry.partition("=")[::2] for entry in container["Config"]["Env"] or ()).get("PG_MAJOR")
 
 
-def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
-    file, service = Path(lines.file).name, lines.service
-    missing = "" if override_file.is_written(lines) else f"haop's lines are missing in {file}"
+def _replaced(override: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
+    file, service = Path(override.file).name, override.service
+    missing = "" if override_file.is_written(override) else f"haop's lines are missing in {file}"
     if container and ADOPTED_SERVICE_OF not in container["Labels"]:
         started = f"{service} was started from the image {container['Image']}, and does not lead to the cluster"
         if missing:
             advice = "write them again"
         else:
-            command = start_command.command(lines)
+            command = start_command.command(override)
             advice = f"if that was a mistake: {command}; else move haop's lines into a file of that start"
         yield Finding(
             code="service-replaced",
@@ -179,28 +186,29 @@ def _replaced(lines: Override, container: Mapping[str, Any] | None) -> Iterator[
         )
 
 
-def _other_image(cluster: Cluster, state: AdoptionRecord, lines: Override) -> Iterator[Finding]:
-    spec, image = cluster.project.spec, declared_image(cluster.project, lines)
+def _image_changed(cluster: Cluster, record: AdoptionRecord, override: Override) -> Iterator[Finding]:
+    spec, image = cluster.project.spec, declared_image(cluster.project, override)
     if (
         not image
-        or image in {state.image, node_image(spec)}
+        or image in {record.image, node_image(spec)}
         or ("@" not in image and tag_of(image) == tag_of(node_image(spec)))
     ):
         return
     named = re.search(r"(?:^|pg)(\d\d)(?!\d)", (tag_of(image) or "").rpartition(":")[2])
     major = int(named[1]) if named else spec.postgres
     if major < spec.postgres or (
-        major == spec.postgres and not state.image
+        major == spec.postgres and not record.image
     ):  # upgraded; or adopted by an earlier release
         return
     yield _note(
         code="image-changed",
-        message=f"your Compose file has the image {image} for {lines.service}, but the nodes keep theirs; "
+        message=f"your Compose file has the image {image} for {override.service}, but the nodes keep theirs; "
         f"to change that: haop upgrade {f'--to {major} ' if major != spec.postgres else ''}--image {image}",
     )
 
 
-def declared_image(project: Project, lines: Override) -> str | None:
+def declared_image(project: Project, override: Override) -> str | None:
+    """Return the service's image without the override; None if it is built, or the Compose files are unreadable."""
     with suppress(HaopError, OSError):  # only for a note; Compose reports its broken files
-        return declared(project, lines)
+        return database_image.declared(project, override)
     return None

@@ -11,7 +11,7 @@ from haop.model.hint import Hint
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LateOptions:
-    """None: the option was not given."""
+    """The options that only a new adoption can apply; None for an option that was not given."""
 
     nodes: int | None = None
     backup: Path | None = None  # absolute
@@ -20,7 +20,7 @@ class LateOptions:
     first_port: int | None = None
 
     def unmet(self, spec: ClusterSpec, config: str) -> Iterator[tuple[str, str]]:
-        """A message and a hint for each option that differs from the cluster; `config` is the path of haop.toml."""
+        """Yield a message and a hint for each option that differs from the cluster; `config` is haop.toml's path."""
         archive = spec.sidecars.get(Archive.name)
         repository = Path(archive.repository) if isinstance(archive, Archive) else None
         if self.backup and self.backup != repository:

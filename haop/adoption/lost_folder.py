@@ -19,7 +19,7 @@ _RECORD = ADOPTION.in_project
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LostFolder:
-    """What the cluster's applied copy has of it."""
+    """A lost project folder, with the files that the cluster's applied configuration can restore."""
 
     root: Path
     cluster: str
@@ -28,27 +28,30 @@ class LostFolder:
 
 
 def find(service: str, folder: Path) -> LostFolder | None:
-    """None unless the service of the Compose project in that folder was adopted, and files of haop are missing."""
-    if any(_is_whole(config.parent) for config in folder.glob(f"*/{CONFIG}")):
+    """Return the lost project folder of an adopted service; None if nothing is lost, or the service is not adopted."""
+    if any(_is_complete(config.parent) for config in folder.glob(f"*/{CONFIG}")):
         return None
-    for cluster in _candidates(service, folder):
+    for cluster in _candidate_clusters(service, folder):
         with tolerated(f"the cluster {cluster} was not examined"):
             files = applied_volume.read(cluster)
             record = AdoptionRecord.parse(files.get(_RECORD, b"").decode())
-            if not (record and record.done and (lines := record.override)):
+            if not (record and record.done and (override := record.override)):
                 continue
-            if lines.service == service and Path(lines.project.folder).resolve() == folder.resolve():
-                root = folder / (folder_in(lines.text) or cluster)
+            if override.service == service and Path(override.project.folder).resolve() == folder.resolve():
+                root = folder / (folder_in(override.text) or cluster)
                 return LostFolder(root=root.resolve(), cluster=cluster, record=record, files=files)
     return None
 
 
-def _is_whole(root: Path) -> bool:
+def _is_complete(root: Path) -> bool:
     return (root / ENV).exists() and (root / _RECORD).exists()
 
 
-def _candidates(service: str, folder: Path) -> list[str]:
-    """Reading a cluster takes a container, so the likely ones come first, and a first adoption reads none."""
+def _candidate_clusters(service: str, folder: Path) -> list[str]:
+    """Return the names of the clusters that may have adopted the service, the likeliest first.
+
+    Reading a cluster takes a container, so a first adoption gets no candidates.
+    """
     if not (clusters := applied_volume.clusters()):
         return []
     name = folder.resolve().name

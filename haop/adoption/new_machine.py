@@ -1,4 +1,4 @@
-"""What an adopted cluster lacks after the loss of its machine: its image, and in a folder from git its record."""
+"""Restores an adopted cluster's image on a new machine, and the adoption record that a git checkout lacks."""
 
 from dataclasses import replace
 
@@ -19,18 +19,18 @@ _NO_CONTAINER = "0" * 64
 
 
 def prepare(cluster: Cluster, progress: Progress) -> None:
-    """Safe to repeat.
+    """Build or pull the nodes' image, and write the adoption record if it is missing. Idempotent.
 
     Raises:
         Refused: Compose cannot read the application's files, or the image cannot be pulled or built.
     """
     root = cluster.project.root
-    state = AdoptionRecord.read(root)
+    record = AdoptionRecord.read(root)
     try:
-        lines = state.override if state else _override_in_folder(cluster.project)
-        _provide_image(cluster, lines, progress)
-        if lines and not state:
-            _write_record(cluster, lines)
+        override = record.override if record else _override_in_folder(cluster.project)
+        _build_or_pull_image(cluster, override, progress)
+        if override and not record:
+            _write_record(cluster, override)
     except CommandFailed as error:
         hint = "copy the application's .env, too; try there: docker compose config, and docker compose build"
         raise Refused(f"Compose has failed in {root.parent}: {error.message}", hint=hint) from error
@@ -40,45 +40,54 @@ def _override_in_folder(project: Project) -> Override | None:
     root, service = project.root, project.spec.application.service
     if not (service and (file := override_file.find(root.parent))):
         return None
-    stack = ComposeProject(name="", folder=str(root.parent), files=start_command.files_including(file, root.parent))
-    copy = override_file.backup_path(str(file), root) if override_file.user_text(file).strip() else None
-    lines = override_file.located(Override(project=stack, service=service, file=str(file), copy=copy, text=""), root)
-    if override_file.named_folder(lines) != root:
+    application = ComposeProject(
+        name="", folder=str(root.parent), files=start_command.files_including(file, root.parent)
+    )
+    backup = override_file.backup_path(str(file), root) if override_file.user_text(file).strip() else None
+    override = override_file.located(
+        Override(project=application, service=service, file=str(file), copy=backup, text=""), root
+    )
+    if override_file.named_folder(override) != root:
         return None
-    return replace(lines, project=replace(lines.project, name=compose_project.default_name(lines.project)))
+    return replace(override, project=replace(override.project, name=compose_project.default_name(override.project)))
 
 
-def _provide_image(cluster: Cluster, lines: Override | None, progress: Progress) -> None:
-    """No registry has the image of a service that Compose builds."""
+def _build_or_pull_image(cluster: Cluster, override: Override | None, progress: Progress) -> None:
+    """Get the nodes' image if it is missing: build it if Compose builds the service, else pull it."""
     project = cluster.project
     containers, image = cluster.runtime.containers(project.spec.nodes[0].name), node_image(project.spec)
-    if lines and image.startswith("haop-adopted-") and not containers.has_image(image):
-        stack = relocation.after_rename(project.root, lines).project
-        with progress.step(f"build {lines.service}"):
-            compose_project.build(stack, lines.service)
+    if override and image.startswith("haop-adopted-") and not containers.has_image(image):
+        application = relocation.after_rename(project.root, override).project
+        with progress.step(f"build {override.service}"):
+            compose_project.build(application, override.service)
         containers.tag(
-            compose_project.service(stack, lines.service).get("image", f"{stack.name}-{lines.service}"), image
+            compose_project.service(application, override.service).get(
+                "image", f"{application.name}-{override.service}"
+            ),
+            image,
         )
     pull_missing(containers, image, progress.step, project.spec.compose.platform)
 
 
-def _write_record(cluster: Cluster, lines: Override) -> None:
-    """As if the service had been adopted with the cluster's present version and volume."""
+def _write_record(cluster: Cluster, override: Override) -> None:
+    """Write an adoption record as if the service had been adopted with the cluster's present version and volume."""
     project, spec = cluster.project, cluster.project.spec
     node, volume = next(iter(spec.application.volumes.items()))
-    service = without_override.service(lines, project.dot_haop)
+    service = without_override.service(override, project.dot_haop)
     if not (
-        place := destination.data_volume_of(cluster.runtime.containers(node), node_image(spec), service, spec.postgres)
+        data_volume := destination.data_volume_of(
+            cluster.runtime.containers(node), node_image(spec), service, spec.postgres
+        )
     ):
-        raise Refused(f"in your Compose files, {lines.service} has no volume for its PGDATA", hint=f"mount {volume}")
+        raise Refused(f"in your Compose files, {override.service} has no volume for its PGDATA", hint=f"mount {volume}")
     is_made = cluster.secrets.admin_user == SUPERUSER != spec.owner  # else the application has had that role
     AdoptionRecord(
-        container=service.get("container_name", f"{lines.project.name}-{lines.service}-1"),
+        container=service.get("container_name", f"{override.project.name}-{override.service}-1"),
         id=_NO_CONTAINER,
-        taken=replace(place, volume=volume),
+        taken=replace(data_volume, volume=volume),
         accounts=(Account(name=SUPERUSER, made=is_made, password_key="POSTGRES_PASSWORD"),),  # noqa: S106 - its name
         undo=("haop adopt --undo",),
-        override=relocation.write_names(lines, project.root),
+        override=relocation.write_names(override, project.root),
         postgres=spec.postgres,
         image=service.get("image", ""),
     ).save(project.root, prepared=True, moved=True, done=True)

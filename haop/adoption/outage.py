@@ -17,7 +17,10 @@ from haop.system.tolerance import tolerated
 
 
 class AdoptionOutage(Outage):
-    """Either way, the same command resumes the adoption."""
+    """Ends the outage of a failed adoption by starting the old container or, after the switch, the cluster.
+
+    Either way, the same command resumes the adoption.
+    """
 
     def __init__(self, cluster: Cluster, docker: OldContainerClient, progress: Progress) -> None:
         super().__init__(cluster, progress)
@@ -25,12 +28,15 @@ class AdoptionOutage(Outage):
         self._is_switched = False
 
     def switch(self) -> None:
-        """Call before db1 starts."""
+        """Note that the cluster may take writes from here on. Call it before db1 starts."""
         self._is_switched = True
 
     @contextmanager
     def ended_on_error(self, *unless: type[Exception]) -> Iterator[None]:
-        """Also mends what still runs: an endpoint that holds clients, or an old container without restart policy."""
+        """Make the database available again if the block raises an error other than `unless`.
+
+        Also mends what still runs: an endpoint that holds clients, or an old container without restart policy.
+        """
         with super().ended_on_error(*unless):
             try:
                 yield
@@ -42,19 +48,19 @@ class AdoptionOutage(Outage):
                         with suppress(HaopError):  # it is stopped, or admits them by itself after a minute
                             proof.admit_clients(self.cluster)
                     elif not self.cause():
-                        self._give_back(self._state)
+                        self._reinstate_old_container(self._record)
                 raise
 
     def cause(self) -> str | None:
         if self._is_switched:
             return super().cause()
-        old = self._docker.find(self._state.container)
+        old = self._docker.find(self._record.container)
         return None if old.running and not old.managed_by_haop else f"{old.name} is stopped"
 
     def start(self) -> None:
         if not self._is_switched:
-            with defer_signals(), self.progress.step(f"start {self._state.container} again, with all its data"):
-                self._start_old(self._state)
+            with defer_signals(), self.progress.step(f"start {self._record.container} again, with all its data"):
+                self._start_old(self._record)
             return
         database_service.start(cluster := self.cluster, self.progress)
         with suppress(HaopError):  # it admits them by itself after a minute
@@ -62,37 +68,37 @@ class AdoptionOutage(Outage):
         super().start()
 
     def result(self) -> str:
-        return f"{super().result()}, in {'the cluster' if self._is_switched else self._state.container}"
+        return f"{super().result()}, in {'the cluster' if self._is_switched else self._record.container}"
 
     def remedy(self) -> str:
-        return f"remove the cause, then: {self._state.command(self.project.root)}"
+        return f"remove the cause, then: {self._record.command(self.project.root)}"
 
     @property
-    def _state(self) -> AdoptionRecord:
-        state = AdoptionRecord.read(self.project.root)
-        assert state
-        return state
+    def _record(self) -> AdoptionRecord:
+        record = AdoptionRecord.read(self.project.root)
+        assert record
+        return record
 
-    def _start_old(self, state: AdoptionRecord) -> None:
-        self._docker.require_no_server(state.taken)
+    def _start_old(self, record: AdoptionRecord) -> None:
+        self._docker.require_no_server(record.taken)
         cluster, spec = self.cluster, self.project.spec
         if any(cluster.engine.role_on_disk(node.name) for node in spec.nodes[1:]):  # `haop up` after an interruption
             raise HaopError("the cluster has a standby, which could become a second primary")
         with ExitStack() as on_error:
             try:
-                if state.prepared and not state.dump:
-                    self._docker.move_back(node_image(spec), state, ())
+                if record.prepared and not record.dump:
+                    self._docker.move_back(node_image(spec), record, ())
             except Refused:
                 raise
             except HaopError:  # the same cause may have prevented the move; no server starts on a part of the files
-                on_error.callback(self._docker.stop, state.id)
-            self._give_back(state)
-            self._docker.await_server(state.container)
+                on_error.callback(self._docker.stop, record.id)
+            self._reinstate_old_container(record)
+            self._docker.await_server(record.container)
             on_error.pop_all()
 
-    def _give_back(self, state: AdoptionRecord) -> None:
-        if state.moved:  # a dump is out of date from now on
-            state.save(self.project.root, moved=False)
-        self._docker.start(self._docker.find(state.container).id, state.restart)
-        if state.override:
-            override_file.remove(state.override)
+    def _reinstate_old_container(self, record: AdoptionRecord) -> None:
+        if record.moved:  # a dump is out of date from now on
+            record.save(self.project.root, moved=False)
+        self._docker.start(self._docker.find(record.container).id, record.restart)
+        if record.override:
+            override_file.remove(record.override)

@@ -24,59 +24,63 @@ _MOST_CALLS = 12  # each costs some runs of Compose
 _PROBE = {"entrypoint": ["haop"], "command": ["haop"], "user": "haop"}  # the endpoint needs its own values of these
 
 
-def choose(lines: Override, started: ComposeProject, volume: str, root: Path, *, may_create: bool) -> Placement:
-    """Put the lines into a file of this start: the one with which most other starts work, too.
+def choose(override: Override, started: ComposeProject, volume: str, root: Path, *, may_create: bool) -> Placement:
+    """Return the override placed in the Compose file of `started` that also serves the most other start commands.
 
     Args:
-        lines: as they are, or were; they stay in their file if no other one is better.
+        override: the present or former override; it stays in its file if no other one is better.
         started: the project with the files of the start that must work.
-        volume: the adopted one.
-        root: the folder of haop's project.
+        volume: the adopted volume.
+        root: the project folder.
         may_create: nothing says that this start has used `-f`.
 
     Raises:
         Refused: Compose cannot read these files, or they lack the service.
     """
     if not (files := compose_project.existing_files(started)):
-        hint: str = Hint(f"name the files of your stack: haop adopt {lines.service} -f FILE", "adopt")
+        hint: str = Hint(f"name the files of your stack: haop adopt {override.service} -f FILE", "adopt")
         raise Refused(f"there is no {started.files[0]} any more", hint=hint)
-    if may_create and (new := _new_file(Path(started.folder), files)):
+    if may_create and (new := _new_override_file(Path(started.folder), files)):
         files.append(new)
-    stack = _Stack(started, lines.service, volume)
+    probe = _ComposeProbe(started, override.service, volume)
     try:
-        own = stack.way(files)
+        required = probe.invocation(files)
     except CommandFailed as error:
         hint = "name the files of your stack with -f; set the variables that `docker compose config` needs"
-        raise Refused(f"Compose cannot read {lines.service} in {started.folder}: {error.message}", hint=hint) from error
-    others = [*_other_ways(stack, own, lines)]
+        raise Refused(
+            f"Compose cannot read {override.service} in {started.folder}: {error.message}", hint=hint
+        ) from error
+    others = [*_other_invocations(probe, required, override)]
     candidates = files[::-1]  # of two that are equally good, the first wins
-    if lines.file in files and override_file.is_written(lines):
-        candidates.sort(key=lambda file: file != lines.file)
-    of_database, served = [way for way in others if way.is_same_database], {}
+    if override.file in files and override_file.is_written(override):
+        candidates.sort(key=lambda file: file != override.file)
+    of_database, served = [invocation for invocation in others if invocation.is_same_database], {}
     for candidate in candidates:
-        if stack.works(own, candidate):
-            served[candidate] = [way for way in of_database if stack.works(way, candidate)]
+        if probe.works(required, candidate):
+            served[candidate] = [invocation for invocation in of_database if probe.works(invocation, candidate)]
             if served[candidate] == of_database:  # no file can be better, and each costs a run of Compose
                 break
     file = max(served, key=lambda each: len(served[each]))
-    project = replace(started, files=[each for each in files if each == file or _is_users(each, lines)])
-    copy = override_file.backup_path(file, root) if _is_users(file, lines) else None
-    if file == lines.file and override_file.is_written(lines):
-        copy = lines.copy
-    text = override_text.with_networks(lines.text, on_default=any(way.on_default for way in (own, *served[file])))
-    if own.mounts:  # a new version of the user's file may have another mount point
-        text = override_text.with_mounts(text, own.mounts)
-    if copy:
+    project = replace(started, files=[each for each in files if each == file or _is_user_file(each, override)])
+    backup = override_file.backup_path(file, root) if _is_user_file(file, override) else None
+    if file == override.file and override_file.is_written(override):
+        backup = override.copy
+    text = override_text.with_networks(
+        override.text, on_default=any(invocation.on_default for invocation in (required, *served[file]))
+    )
+    if required.mounts:  # a new version of the user's file may have another mount point
+        text = override_text.with_mounts(text, required.mounts)
+    if backup:
         text = override_text.as_further_document(text)
-    placed = replace(lines, project=project, file=file, copy=copy, text=text)
-    remarks = _remarks(placed, [way for way in others if way not in served[file]])
-    up = start_command.command_for(placed, has_default_name=own.name == project.name)
+    placed = replace(override, project=project, file=file, copy=backup, text=text)
+    remarks = _remarks(placed, [invocation for invocation in others if invocation not in served[file]])
+    up = start_command.command_for(placed, has_default_name=required.name == project.name)
     return Placement(lines=placed, command=up, remarks=tuple(remarks))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Way:
-    """One way to start the service."""
+class _Invocation:
+    """A list of Compose files with which the service is started, and the configuration that results."""
 
     files: tuple[str, ...]
     name: str  # that Compose gives the project without --project-name
@@ -87,35 +91,35 @@ class _Way:
 
 
 @dataclass(frozen=True, slots=True)
-class _Stack:
-    """Asks Compose what it makes of the user's own lines."""
+class _ComposeProbe:
+    """Asks Compose for the service's configuration in the user's files, without the override."""
 
     project: ComposeProject
     service: str
     volume: str
 
-    def way(self, files: Sequence[str]) -> _Way:
+    def invocation(self, files: Sequence[str]) -> _Invocation:
         config = self._configuration(files, "")
         name = config["name"]
         if name != self.project.name:
             config = self._configuration(files, self.project.name)
         mounts = compose_project.mounts(config, self.service)
-        return _Way(
+        return _Invocation(
             files=tuple(files),
             name=name,
             mounts=tuple(mount["target"] for mount in mounts if mount.get("source") == self.volume),
             on_default=config["services"][self.service].get("networks") == {"default": None},
         )
 
-    def works(self, way: _Way, file: str) -> bool:
-        """Whether it reads that file, and no later one undoes the lines in it."""
-        if file not in way.files:
+    def works(self, invocation: _Invocation, file: str) -> bool:
+        """Return whether the invocation reads the file, and no later file would cancel an override in it."""
+        if file not in invocation.files:
             return False
-        if file == way.files[-1]:
+        if file == invocation.files[-1]:
             return True
-        mounts = [{"type": "bind", "source": "/haop-probe", "target": target} for target in way.mounts]
+        mounts = [{"type": "bind", "source": "/haop-probe", "target": target} for target in invocation.mounts]
         probe = {"services": {self.service: {**_PROBE, "volumes": mounts}}}
-        config = self._configuration(way.files, self.project.name, {file: json.dumps(probe)})
+        config = self._configuration(invocation.files, self.project.name, {file: json.dumps(probe)})
         service = config["services"][self.service]
         has_data = any(mount.get("source") == self.volume for mount in compose_project.mounts(config, self.service))
         return all(service.get(key) == value for key, value in _PROBE.items()) and not has_data
@@ -134,26 +138,30 @@ class _Stack:
             return compose_project.configuration(replace(self.project, name=name, files=paths), self.service)
 
 
-def _other_ways(stack: _Stack, own: _Way, lines: Override) -> Iterator[_Way]:
-    """The start that has worked so far, and those of the scripts."""
-    folder = Path(stack.project.folder)
+def _other_invocations(probe: _ComposeProbe, required: _Invocation, override: Override) -> Iterator[_Invocation]:
+    """Yield the invocation that has worked so far, and the invocations in the folder's scripts."""
+    folder = Path(probe.project.folder)
     sources = {}
-    if override_file.is_written(lines):
-        sources[tuple(lines.project.files), ""] = "the former start"
-    for call in start_scripts.calls(folder, own.files):
+    if override_file.is_written(override):
+        sources[tuple(override.project.files), ""] = "the former start"
+    for call in start_scripts.calls(folder, required.files):
         sources.setdefault((call.files, call.project), os.path.relpath(call.script, folder))
-    related_first = sorted(sources, key=lambda each: {*own.files}.isdisjoint(each[0]))
+    related_first = sorted(sources, key=lambda each: {*required.files}.isdisjoint(each[0]))
     for files, name in related_first[:_MOST_CALLS]:
-        if Path(files[0]).parent not in {folder, Path(own.files[0]).parent}:  # a project of its own
+        if Path(files[0]).parent not in {folder, Path(required.files[0]).parent}:  # a project of its own
             continue
         with suppress(CommandFailed):  # these files have no such service
-            way = own if files == own.files else stack.way(files)
-            is_same_project = name == stack.project.name if name else way.name in {own.name, stack.project.name}
-            yield replace(way, source=sources[files, name], is_same_database=is_same_project and bool(way.mounts))
+            invocation = required if files == required.files else probe.invocation(files)
+            is_same_project = (
+                name == probe.project.name if name else invocation.name in {required.name, probe.project.name}
+            )
+            yield replace(
+                invocation, source=sources[files, name], is_same_database=is_same_project and bool(invocation.mounts)
+            )
 
 
-def _new_file(folder: Path, files: Sequence[str]) -> str | None:
-    """A new override file that a plain `docker compose` would read; None if Compose would read no new file."""
+def _new_override_file(folder: Path, files: Sequence[str]) -> str | None:
+    """Return the path of a new override file that a plain `docker compose` would read; None if it would read none."""
     default = compose_project.default_file(folder)
     if (
         not default
@@ -165,24 +173,25 @@ def _new_file(folder: Path, files: Sequence[str]) -> str | None:
     return str(default.with_suffix(f".override{default.suffix}"))
 
 
-def _is_users(file: str, lines: Override) -> bool:
-    """Whether the file exists without haop's lines."""
-    if file == lines.file and not lines.copy:
+def _is_user_file(file: str, override: Override) -> bool:
+    """Return whether the file is the user's, rather than one that exists only for the override."""
+    if file == override.file and not override.copy:
         return bool(override_file.user_text(Path(file)).strip())
     return Path(file).exists()
 
 
-def _remarks(lines: Override, unserved: Sequence[_Way]) -> Iterator[Remark]:
-    name = os.path.relpath(lines.file, lines.project.folder)
-    for way in unserved:
-        used = f"{way.source} uses {shlex.join(start_command.path_options('-f', way.files, lines.project))}"
-        if way.is_same_database:
+def _remarks(override: Override, unserved: Sequence[_Invocation]) -> Iterator[Remark]:
+    name = os.path.relpath(override.file, override.project.folder)
+    for invocation in unserved:
+        options = start_command.path_options("-f", invocation.files, override.project)
+        used = f"{invocation.source} uses {shlex.join(options)}"
+        if invocation.is_same_database:
             yield Remark(
                 code="other-start",
-                message=f"{used}: {lines.service} would not lead to the cluster",
+                message=f"{used}: {override.service} would not lead to the cluster",
                 hint=f"let its files end with: -f {shlex.quote(name)}",
             )
-        elif lines.file in way.files:
+        elif override.file in invocation.files:
             yield Remark(
                 code="other-start",
                 message=f"{used} for another database, but reads haop's lines in {name} too",

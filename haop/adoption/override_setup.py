@@ -39,8 +39,8 @@ def render(
         spec: the new cluster.
         image: the image for the service; None: its own.
     """
-    taken, project = AdoptedVolume.of(old.mounts, server.data, server.major), old.project
-    assert taken
+    data_volume, project = AdoptedVolume.of(old.mounts, server.data, server.major), old.project
+    assert data_volume
     assert project
     assert old.service
     variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
@@ -61,7 +61,7 @@ def render(
             "entries": override_text.entries(spec),
             "project": project.name,
             "folder": relative,
-            "mount": taken.mount,
+            "mount": data_volume.mount,
             "variables": variables,
             "on_default": config.get("networks") == {"default": None},  # implicit; naming a network drops it
         }

@@ -1,7 +1,7 @@
 """The passwords of an adopted application. Its own variables decide them; otherwise `.env` does.
 
-haop never writes such a password into `.env`, which is the operator's. It keeps it among its records. A new password in
-`.env` is set as soon as the application has it, too.
+haop never writes such a password into `.env`, which is the operator's. It keeps it in the state directory. A new
+password in `.env` is set as soon as the application has it, too.
 """
 
 import logging
@@ -38,18 +38,20 @@ _SECRET_BYTES = 4096
 
 
 def of_stack(cluster: Cluster) -> list[str]:
-    """What may be a password in the containers of the application's project, or in its Compose files."""
-    state, variables = AdoptionRecord.read(cluster.project.root), []
+    """Return the values that may be passwords in the application's containers and Compose files."""
+    adoption, variables = AdoptionRecord.read(cluster.project.root), []
     endpoint = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
     if endpoint:
         with connect_client() as docker:
             variables += docker.variables(endpoint)
-    if state and state.override:
+    if adoption and adoption.override:
         with tolerated("the passwords in your Compose files are unknown", HaopError, OSError):
-            found = compose_project.configuration(state.override.project)
+            found = compose_project.configuration(adoption.override.project)
             pairs = (pair for each in found["services"].values() for pair in each.get("environment", {}).items())
             variables += [(name, value.replace("$$", "$")) for name, value in pairs if value]
-            variables += [("", _read(each["file"])) for each in found.get("secrets", {}).values() if "file" in each]
+            variables += [
+                ("", _read_secret(each["file"])) for each in found.get("secrets", {}).values() if "file" in each
+            ]
     # A weak password may be such a word, too, as in DB_TYPE=postgres. It could then never be changed.
     spec = cluster.project.spec
     words = {SUPERUSER, "postgresql", spec.owner, spec.database, spec.sidecars[PrimaryEndpoint.name].adopted_service}
@@ -63,39 +65,44 @@ def of_stack(cluster: Cluster) -> list[str]:
     ]
 
 
-def _read(path: str) -> str:
+def _read_secret(path: str) -> str:
     with suppress(OSError), Path(path).open(encoding="utf-8", errors="replace") as file:
         return file.read(_SECRET_BYTES).rstrip("\n")
     return ""
 
 
 def reconcile(cluster: Cluster, *, may_set: bool) -> None:
-    """Note the passwords that the application holds. With `may_set`, set new ones, and reset one that nobody holds."""
-    if not (of_env := _of_env(cluster)):
+    """Record the application's passwords that differ from `.env`.
+
+    With `may_set`, also set new passwords, and reset a password that neither the application nor `.env` has.
+    """
+    if not (in_env := _env_passwords(cluster)):
         return
     if may_set:
         set_new(cluster)
-    with sessions.on_primary(cluster) as link:
-        stored, before = roles.verifiers(link, of_env), cluster.accounts.held_passwords
-        wanted = {role: of_env[role] for role in stored}
-        differing = [role for role in stored if not roles.matches(stored[role], role, of_env[role])]
+    with sessions.on_primary(cluster) as connection:
+        stored, before = roles.verifiers(connection, in_env), cluster.accounts.held_passwords
+        wanted = {role: in_env[role] for role in stored}
+        differing = [role for role in stored if not roles.matches(stored[role], role, in_env[role])]
         if differing or before:
             held = of_stack(cluster)
             # Without its containers haop does not see the variables that the stack gets from a shell.
             is_down = not cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
             for role in differing:
                 stays = role in before and (
-                    before[role] in held or not may_set or (is_down and of_env[role] not in held)
+                    before[role] in held or not may_set or (is_down and in_env[role] not in held)
                 )
-                fallback = before[role] if stays else of_env[role]
+                fallback = before[role] if stays else in_env[role]
                 wanted[role] = next((each for each in held if roles.matches(stored[role], role, each)), fallback)
             # Older data, after a restore, may have the password of .env again; the application still has its own.
             for role in (before.keys() & stored.keys()) - {*differing}:
-                if before[role] in held and of_env[role] not in held:
+                if before[role] in held and in_env[role] not in held:
                     wanted[role] = before[role]
-        _write(cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != of_env[role]})
+        _store_if_changed(
+            cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != in_env[role]}
+        )
         if may_set:
-            for role in _set(cluster, link, wanted):
+            for role in _set_passwords(cluster, connection, wanted):
                 if role in differing and not roles.matches(stored[role], role, wanted[role]):
                     _warn_of_reset(
                         role, "DATABASE_PASSWORD" if role == cluster.project.spec.owner else "POSTGRES_PASSWORD"
@@ -115,27 +122,29 @@ def _warn_of_reset(role: str, key: str) -> None:
 def set_new(cluster: Cluster) -> None:
     """Set the passwords that the operator has changed in `.env`, if the stack has them, too."""
     agreed = _recorded(cluster, AGREED_PASSWORDS)
-    of_env = retired_passwords.others(cluster.project, _of_env(cluster))
-    if new := {role: each for role, each in of_env.items() if agreed.get(role, each) != each}:
+    in_env = retired_passwords.others(cluster.project, _env_passwords(cluster))
+    if new := {role: each for role, each in in_env.items() if agreed.get(role, each) != each}:
         held = of_stack(cluster)
         if due := {role: each for role, each in new.items() if each in held}:
-            with sessions.on_primary(cluster) as link:
-                _set(cluster, link, due)
+            with sessions.on_primary(cluster) as connection:
+                _set_passwords(cluster, connection, due)
             others = {role: each for role, each in cluster.accounts.held_passwords.items() if role not in due}
-            _write(cluster, HELD_PASSWORDS, others)
+            _store_if_changed(cluster, HELD_PASSWORDS, others)
 
 
 def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mapping[str, Sequence[str]]) -> None:
-    """Write the records anew from the data's verifiers: those from an earlier time as the source would set them back.
+    """Rebuild the password records from the verifiers of a promoted follower.
+
+    Records from this cluster's earlier time as the source would set the passwords back.
 
     Args:
         cluster: a follower whose node was promoted.
         stored: the verifier of each role.
         earlier: for each role, the passwords that the source's `.env` had before its present one.
     """
-    of_env = {role: each for role, each in _of_env(cluster).items() if role in stored}
-    before, held, agreed = cluster.accounts.held_passwords, {}, dict(of_env)
-    for role, password in of_env.items():
+    in_env = {role: each for role, each in _env_passwords(cluster).items() if role in stored}
+    before, held, agreed = cluster.accounts.held_passwords, {}, dict(in_env)
+    for role, password in in_env.items():
         fits = partial(roles.matches, stored[role], role)
         known = [password, *earlier[role], *filter(None, [before.get(role)])]
         present = next(filter(fits, known), None) or next(filter(fits, of_stack(cluster)), None)
@@ -143,24 +152,24 @@ def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mappin
             held[role] = present
             if present in earlier[role]:
                 agreed[role] = present
-    _write(cluster, HELD_PASSWORDS, held)
-    _write(cluster, AGREED_PASSWORDS, agreed)
+    _store_if_changed(cluster, HELD_PASSWORDS, held)
+    _store_if_changed(cluster, AGREED_PASSWORDS, agreed)
 
 
-def _of_env(cluster: Cluster) -> dict[str, str]:
+def _env_passwords(cluster: Cluster) -> dict[str, str]:
     spec, found = cluster.project.spec, cluster.secrets
     if found.admin_user != SUPERUSER:
         return {spec.owner: found.database_password, SUPERUSER: found.postgres_password}
     return {} if spec.owner == SUPERUSER else {spec.owner: found.database_password}  # haop logs in as the former
 
 
-def _set(cluster: Cluster, link: BoundedConnection, passwords: Mapping[str, str]) -> Sequence[str]:
-    """Returns the roles whose password has changed."""
+def _set_passwords(cluster: Cluster, connection: BoundedConnection, passwords: Mapping[str, str]) -> Sequence[str]:
+    """Set the roles' passwords, except for retired ones, and return the roles whose password has changed."""
     passwords = retired_passwords.others(cluster.project, passwords)
-    if changed := roles.ensure_passwords(link, passwords):
+    if changed := roles.ensure_passwords(connection, passwords):
         record(cluster.project, "change passwords", ", ".join(changed))
-    agreed = {role: each for role, each in _of_env(cluster).items() if passwords.get(role) == each}
-    _write(cluster, AGREED_PASSWORDS, _recorded(cluster, AGREED_PASSWORDS) | agreed)
+    agreed = {role: each for role, each in _env_passwords(cluster).items() if passwords.get(role) == each}
+    _store_if_changed(cluster, AGREED_PASSWORDS, _recorded(cluster, AGREED_PASSWORDS) | agreed)
     return changed
 
 
@@ -168,31 +177,34 @@ def _recorded(cluster: Cluster, stored: Record[dict[str, str]]) -> dict[str, str
     return stored.read_if_intact(cluster.project) or {}
 
 
-def _write(cluster: Cluster, stored: Record[dict[str, str]], passwords: Mapping[str, str]) -> None:
+def _store_if_changed(cluster: Cluster, stored: Record[dict[str, str]], passwords: Mapping[str, str]) -> None:
     if passwords != _recorded(cluster, stored):
         stored.write(cluster.project, dict(passwords))
 
 
-def add_own_superuser(cluster: Cluster, state: AdoptionRecord) -> Cluster:
-    """An earlier release logs in as postgres, even if that role is the application's."""
-    if cluster.secrets.admin_user == ADMIN or not state.done or any(account.made for account in state.accounts):
+def add_own_superuser(cluster: Cluster, adoption: AdoptionRecord) -> Cluster:
+    """Create haop's own superuser if haop shares postgres with the application, and return the updated cluster.
+
+    An earlier release logs in as postgres, even if that role is the application's.
+    """
+    if cluster.secrets.admin_user == ADMIN or not adoption.done or any(account.made for account in adoption.accounts):
         return cluster
     names = (node.name for node in cluster.project.spec.nodes)
     running = [name for name in names if cluster.runtime.state(name).state is State.RUNNING]
-    own = secrets.token_urlsafe(24)
+    admin_password = secrets.token_urlsafe(24)
 
     def create(password: str) -> bool:
         login = replace(cluster.accounts.admin, password=password)
         for node in running:
-            with suppress(ConnectionFailed), connected(cluster.runtime.endpoint(node), login) as link:
-                if not replication.in_recovery(link):
-                    link.execute("SET synchronous_commit = local")
-                    roles.ensure_superuser(link, ADMIN, own)
+            with suppress(ConnectionFailed), connected(cluster.runtime.endpoint(node), login) as connection:
+                if not replication.in_recovery(connection):
+                    connection.execute("SET synchronous_commit = local")
+                    roles.ensure_superuser(connection, ADMIN, admin_password)
                     return True
         return False
 
     if not running or not (create(cluster.secrets.postgres_password) or any(map(create, of_stack(cluster)))):
         return cluster
-    cluster = save_edits(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: own}))))
+    cluster = save_edits(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: admin_password}))))
     record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
     return cluster

@@ -54,7 +54,7 @@ class AdoptOptions:
 def plan(
     reference: str, base: Path, directory: Path | None, options: AdoptOptions, progress: Progress = NO_PROGRESS
 ) -> tuple[Path, Adoption | AdoptionRecord]:
-    """The project's folder and the plan, or the record of an adoption that was already started there.
+    """Return the project folder with the adoption's plan, or with the record of an adoption that has begun there.
 
     A service of the Compose project in `base` is adopted in place, unless a folder is named.
 
@@ -78,7 +78,7 @@ def plan(
                 ),
             )
         old = _with_files(old, options.files, in_place=in_place)
-        name = options.name or (name_from(directory.resolve()) if directory else _name(old))
+        name = options.name or (name_from(directory.resolve()) if directory else _default_name(old))
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():
             return _resumed(folder, _existing_record(folder, old), options)
@@ -93,7 +93,7 @@ def plan(
     obstacle = obstacle if in_place else "only a service that is adopted in the folder of its Compose file can do that"
     if options.stop_with_stack and obstacle:
         raise Refused(f"--stop-with-stack: {obstacle}", hint="leave that option out")
-    config = _config(old, has_named_files=bool(options.files)) if in_place else {}
+    config = _service_config(old, has_named_files=bool(options.files)) if in_place else {}
     old = replace(old, image_name=config.get("image", old.image_name))  # Podman writes it out
     known = known_passwords(old, server, options.passwords)
     reasons = problems.of_server(old, server, options.nodes, known)
@@ -116,7 +116,7 @@ def plan(
     assert not isinstance(database, Remark)
     choices = rules.Choices(
         name=name,
-        ports=_ports(old, server, options, in_place=in_place),
+        ports=_node_ports(old, server, options, in_place=in_place),
         in_place=in_place,
         service=config,
         can_stop_with_stack=not obstacle,
@@ -132,11 +132,11 @@ def plan(
     if in_place:
         adoption = _with_override(adoption, server, config, folder, options)
     _check_project(folder, adoption)
-    return folder, _rehearsed(adoption, server, known, progress) if old.needs_dump else adoption
+    return folder, _with_rehearsed_dump(adoption, server, known, progress) if old.needs_dump else adoption
 
 
 def with_named_files(service: str, base: Path, names: Sequence[Path]) -> tuple[Path, tuple[str, ...]]:
-    """The folder of the Compose project, and the paths of --file.
+    """Return the folder of the Compose project, and the absolute paths of --file.
 
     As for Compose, it is the folder of the first file, unless the stack was started with `--project-directory`.
 
@@ -168,19 +168,22 @@ def _with_override(
 ) -> Adoption:
     old = adoption.container
     needed = database_image.for_override(adoption.spec, compose_project.image_of(config))
-    lines = override_setup.render(old, server, config, folder, adoption.spec, image=needed)
+    override = override_setup.render(old, server, config, folder, adoption.spec, image=needed)
     if options.files and not compose_project.mounts_of_volume(config, adoption.taken.volume):
         message = f"with these files, {old.service} does not mount {adoption.taken.volume}, which has its data"
         raise Refused(message, hint="give -f as you give it to docker compose")
     chosen = override_placement.choose(
-        lines, lines.project, adoption.taken.volume, folder, may_create=not options.files
+        override, override.project, adoption.taken.volume, folder, may_create=not options.files
     )
     remarks = (*chosen.remarks, *adoption.remarks)
     return replace(adoption, override=chosen.lines, start=chosen.command, remarks=remarks)
 
 
 def _require_local_files(old: OldContainer) -> None:
-    """Portainer and Coolify keep the Compose files in their own containers, and write them again at each deployment."""
+    """Refuse a container whose Compose files are not on this machine's disk.
+
+    Portainer and Coolify keep the Compose files in their own containers, and write them again at each deployment.
+    """
     if old.project and not all(map(os.path.exists, (old.project.folder, *old.project.files))):
         raise Refused(
             f"the Compose files of {old.name} are not on this machine's disk, in {old.project.folder}: a tool such as "
@@ -208,7 +211,9 @@ def _dump_choices(
     )
 
 
-def _rehearsed(adoption: Adoption, server: OldServer, known: Mapping[str, str], progress: Progress) -> Adoption:
+def _with_rehearsed_dump(
+    adoption: Adoption, server: OldServer, known: Mapping[str, str], progress: Progress
+) -> Adoption:
     old, spec = adoption.container, adoption.spec
     containers = Containers(spec.name, None)
     transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=adoption.taken)
@@ -218,7 +223,7 @@ def _rehearsed(adoption: Adoption, server: OldServer, known: Mapping[str, str], 
 
 
 def _resumed(folder: Path, found: AdoptionRecord, options: AdoptOptions) -> tuple[Path, AdoptionRecord]:
-    """Refuse other choices than the adoption began with."""
+    """Return the folder and record of a begun adoption; refuse an outdated folder, or options that differ from it."""
     project = load(folder)
     if not found.released and (finding := outdated_folder(project)):
         raise Refused(finding.message, hint=finding.hint)
@@ -234,7 +239,7 @@ def _resumed(folder: Path, found: AdoptionRecord, options: AdoptOptions) -> tupl
 
 
 def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption:
-    """The plan, with backups and alerts.
+    """Return the plan with the chosen backups and alerts.
 
     Raises:
         Refused: the settings of the old server do not allow them.
@@ -249,19 +254,19 @@ def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption
 
 
 def files(adoption: Adoption) -> dict[str, str]:
-    """The files of the new project."""
+    """Return the content of the new project's files, by name."""
     rendered = init.with_protection(rendering.project(adoption.spec), adoption.protection)
     if adoption.override:
         rendered[gitignore.NAME] = gitignore.text(adoption.spec)
     return {**rendered, ".env": env_file.with_values(rendered[".env"], adoption.environment)}
 
 
-def _name(old: OldContainer) -> str:
-    """The default cluster name. It always differs from the Compose project's name, however long that is."""
+def _default_name(old: OldContainer) -> str:
+    """Return the default cluster name. It always differs from the Compose project's name, however long that is."""
     return f"{name_from(Path(old.stack or old.name))[:28].rstrip('-')}-ha"
 
 
-def _config(old: OldContainer, *, has_named_files: bool) -> Mapping[str, Any]:
+def _service_config(old: OldContainer, *, has_named_files: bool) -> Mapping[str, Any]:
     assert old.project
     assert old.service
     try:
@@ -273,8 +278,8 @@ def _config(old: OldContainer, *, has_named_files: bool) -> Mapping[str, Any]:
         raise Refused(f"Compose cannot read the files of {old.project.name}: {error.message}", hint=hint) from error
 
 
-def _ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, in_place: bool) -> tuple[int, ...]:
-    """The port of each node: first the old published one, unless the endpoint gets that; then free ones."""
+def _node_ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, in_place: bool) -> tuple[int, ...]:
+    """Return a port for each node: the old published port unless the endpoint gets it, then free ports."""
     published = server.port if old.host_network else old.published.get(server.port, ("", 0))[1]
     inherited = 0 if in_place else published
     first = options.first_port or inherited or free_ports(1, max(published + 1, 5432))
@@ -325,7 +330,7 @@ def _existing_in_place_record(service: str, base: Path) -> tuple[Path, AdoptionR
 
 
 def _existing_record(folder: Path, old: OldContainer) -> AdoptionRecord:
-    """The adoption that was started in this folder.
+    """Return the record of the container's adoption that was started in this folder.
 
     Raises:
         Refused: the folder belongs to another project.
@@ -338,7 +343,7 @@ def _existing_record(folder: Path, old: OldContainer) -> AdoptionRecord:
 
 
 def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) -> dict[str, str]:
-    """The password of each role, found by matching --passfile and the Compose variables against its hash."""
+    """Return the password of each role, found by matching --passfile and the Compose variables against its hash."""
     candidates = [*dict.fromkeys(filter(None, (*given, old.password, *logins.password_candidates(old.variables))))]
     needed = {old.login, "postgres", *(database.owner for database in server.databases)}
     found = {}
@@ -351,7 +356,7 @@ def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) 
 
 
 def read_passfile(passfile: Path) -> tuple[str, ...]:
-    """The passwords in a file like libpq's `.pgpass`.
+    """Return the passwords in a file like libpq's `.pgpass`.
 
     Raises:
         Refused: the file cannot be read, or contains no password.

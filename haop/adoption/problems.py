@@ -19,12 +19,12 @@ _OLDEST, _SCRAM_SINCE = 9.6, 10
 
 
 def of_container(old: OldContainer) -> list[Remark]:
-    """The problems of the container, which can be found without querying the server."""
-    return [*_of_image(old)] or [*_of_state(old)]
+    """Return the problems of the container, which can be found without querying the server."""
+    return [*_image_problems(old)] or [*_runtime_problems(old)]
 
 
-def _of_image(old: OldContainer) -> Iterator[Remark]:
-    """Problems beside which no other one matters."""
+def _image_problems(old: OldContainer) -> Iterator[Remark]:
+    """Yield the problems that make all others irrelevant: haop's own container, or an unsupported image or version."""
     official = bool(old.version) and "PGDATA" in old.environment
     if old.managed_by_haop:
         yield Remark(
@@ -46,7 +46,7 @@ def _of_image(old: OldContainer) -> Iterator[Remark]:
         )
 
 
-def _of_state(old: OldContainer) -> Iterator[Remark]:
+def _runtime_problems(old: OldContainer) -> Iterator[Remark]:
     if not old.running:
         yield Remark(
             code="stopped",
@@ -74,17 +74,17 @@ def _of_state(old: OldContainer) -> Iterator[Remark]:
 
 
 def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collection[str] = ()) -> list[Remark]:
-    """The problems of the server, its disk and its roles; `known` are the roles whose passwords haop has."""
+    """Return the problems of the server, its disk and its roles; `known` are the roles whose passwords haop has."""
     copies = nodes if old.needs_dump else nodes - 1
     return [
-        *_of_replication(server),
-        *_of_dump(old, server),
-        *_of_disk(old, server, copies),
-        *_of_roles(old, server, known),
+        *_replication_problems(server),
+        *_dump_problems(old, server),
+        *_disk_problems(old, server, copies),
+        *_role_problems(old, server, known),
     ]
 
 
-def _of_replication(server: OldServer) -> Iterator[Remark]:
+def _replication_problems(server: OldServer) -> Iterator[Remark]:
     if server.in_recovery:
         yield Remark(code="standby", message="it is a standby", hint="adopt its primary")
     if server.receivers > 0:
@@ -103,7 +103,7 @@ def _of_replication(server: OldServer) -> Iterator[Remark]:
         yield Remark(code="no-postgres", message="it has no database named postgres", hint="CREATE DATABASE postgres")
 
 
-def _of_dump(old: OldContainer, server: OldServer) -> Iterator[Remark]:
+def _dump_problems(old: OldContainer, server: OldServer) -> Iterator[Remark]:
     if old.needs_dump and server.closed:
         yield Remark(
             code="closed-database",
@@ -118,9 +118,9 @@ def _of_dump(old: OldContainer, server: OldServer) -> Iterator[Remark]:
         )
 
 
-def _of_disk(old: OldContainer, server: OldServer, copies: int) -> Iterator[Remark]:
+def _disk_problems(old: OldContainer, server: OldServer, copies: int) -> Iterator[Remark]:
     mount = AdoptedVolume.of(old.mounts, server.data, server.major)
-    nested = [m.at for m in old.mounts if _below(m.at, server.data) and not m.at.endswith(".conf")]
+    nested = [m.at for m in old.mounts if _is_below(m.at, server.data) and not m.at.endswith(".conf")]
     needed = copies * (server.bytes + server.bytes // 10 + _SPARE_BYTES)
     if mount is None:
         yield Remark(
@@ -154,7 +154,7 @@ def _of_disk(old: OldContainer, server: OldServer, copies: int) -> Iterator[Rema
         )
 
 
-def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> Iterator[Remark]:
+def _role_problems(old: OldContainer, server: OldServer, known: Collection[str]) -> Iterator[Remark]:
     postgres = server.role("postgres")
     others = [role for role in server.roles if role.login and role.name not in {old.login, "postgres"}]
     md5 = [role.name for role in others if (role.verifier or "").startswith("md5") and role.name not in known]
@@ -187,11 +187,11 @@ def _of_roles(old: OldContainer, server: OldServer, known: Collection[str]) -> I
 def in_place(
     old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = ""
 ) -> Iterator[Remark]:
-    """Problems that would break an unchanged application or admit more clients.
+    """Yield the problems with which an in-place adoption would break the application or admit more clients.
 
     `unknown` are the roles that would get a new password.
     """
-    taken = AdoptedVolume.of(old.mounts, server.data, server.major)
+    data_volume = AdoptedVolume.of(old.mounts, server.data, server.major)
     alternative = Hint(
         f"or adopt it into a project of its own, and change the application: haop adopt {old.name} DIR", "adopt"
     )
@@ -216,7 +216,7 @@ def in_place(
             message=f"haop needs the password of {' and '.join(unknown)}, and a new one would lock the application out",
             hint="give it in a file with the line *:*:*:ROLE:PASSWORD: --passfile FILE",
         )
-    if any(mount.anonymous and taken and mount.source == taken.volume for mount in old.mounts):
+    if any(mount.anonymous and data_volume and mount.source == data_volume.volume for mount in old.mounts):
         yield Remark(
             code="unnamed-volume",
             message="its data are in an anonymous volume: "
@@ -239,7 +239,10 @@ def in_place(
 
 
 def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection[str]) -> Iterator[Remark]:
-    """Problems of a Compose service; `sharing` are the containers that use its socket, and have no known password."""
+    """Yield the reasons why the Compose service cannot become the endpoint.
+
+    `sharing` are the containers that use its socket, and have no known password.
+    """
     refused = service_keys.with_fate(config, Fate.REFUSED)
     refused += [f"a mount of {mount.source}" for mount in old.mounts if mount.source.endswith("docker.sock")]
     if refused:
@@ -263,7 +266,7 @@ def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection
 
 
 def application_database(old: OldContainer, server: OldServer, requested: str | None) -> OldDatabase | Remark:
-    """The application's database, or why it cannot be determined."""
+    """Return the application's database, or why it cannot be determined."""
     databases = {database.name: database for database in server.databases}
     others = [name for name in databases if name != "postgres"]
     name = requested or old.environment.get("POSTGRES_DB") or old.login
@@ -289,7 +292,7 @@ def application_database(old: OldContainer, server: OldServer, requested: str | 
     )
 
 
-def _below(path: str, folder: str) -> bool:
+def _is_below(path: str, folder: str) -> bool:
     return path != folder and PurePosixPath(path).is_relative_to(folder)
 
 

@@ -1,4 +1,4 @@
-"""The adoption proves itself from the application's network.
+"""Verifies an adoption by connecting from the application's network.
 
 It tries a throwaway node before anything stops, and the real one while the clients wait. The adoption is undone if a
 session of the application's role has other settings afterwards.
@@ -39,11 +39,13 @@ _WITHOUT_WRAPPER = 'PATH="/usr/lib/postgresql/${PG_MAJOR:-}/bin:$PATH"; '  # Deb
 _AWAIT_SERVER = "for _ in $(seq 50); do pg_isready --quiet --host 127.0.0.1 && exit; sleep 0.05; done; exit 1"
 _WRITE = "SELECT FROM txid_current();"  # a standby refuses it
 # They follow from the node's paths, its certificate and the connection.
-_OF_THE_NODE = re.compile(r"ssl.*|unix_socket_.*|tcp_.*|log_(directory|filename)|max_stack_depth|wal_log_hints|.*_type")
+_NODE_SPECIFIC = re.compile(
+    r"ssl.*|unix_socket_.*|tcp_.*|log_(directory|filename)|max_stack_depth|wal_log_hints|.*_type"
+)
 
 
 class Failed(HaopError):
-    """A client does not get what it had."""
+    """A client cannot use the cluster, or gets other session settings than the old server gave it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +58,7 @@ class Client:
     port: int  # of the endpoint
 
     def ask(self, host: str, login: Login, statement: str) -> str:
-        """The output of psql, with libpq's defaults. Raises `Failed`, with its error."""
+        """Run a statement in psql with libpq's defaults, and return the output. Raises `Failed` with psql's error."""
         variables = {"PGHOST": host, "PGPORT": str(self.port), "PGUSER": login.user, "PGDATABASE": login.database}
         variables |= {"PGPASSWORD": login.password, "PGCONNECT_TIMEOUT": "5"}
         argv = ("sh", "-c", _WITHOUT_WRAPPER + 'exec psql -XAtqw -v ON_ERROR_STOP=1 -c "$0"', statement)
@@ -68,25 +70,25 @@ class Client:
 
 
 class ClientContainer:
-    """Starts the client at its first use, and keeps it for the next proof until `close`."""
+    """Starts the psql container at its first use, and keeps it for further checks until `close`."""
 
-    def __init__(self, cluster: Cluster, state: AdoptionRecord) -> None:
+    def __init__(self, cluster: Cluster, record: AdoptionRecord) -> None:
         self._cluster = cluster
-        self._lines = state.override
+        self._override = record.override
         self._removal = ExitStack()
         self._client: Client | None = None
         self._usable_until = 0.0
 
     def get(self) -> Client:
-        """A running client. It is a new one after a long step, because the container ends by itself."""
+        """Return a running psql container; a new one after a long step, because the container ends by itself."""
         spec, containers = self._cluster.project.spec, self._cluster.runtime.containers(_ENDPOINT)
         is_recent = SYSTEM_CLOCK.monotonic() < self._usable_until
         if self._client and is_recent and helpers.is_running(containers, self._client.id):
             return self._client
         self.close()
         network, port = spec.name, INNER_PORT
-        if self._lines:
-            network, port = database_service.network(self._lines), override_text.port(self._lines.text)
+        if self._override:
+            network, port = database_service.network(self._override), override_text.port(self._override.text)
         idle = helpers.idle(containers, node_image(spec), "adopt-client", network)
         container, address = self._removal.enter_context(idle)
         self._client = Client(containers, container, address, port)
@@ -98,7 +100,7 @@ class ClientContainer:
         self._removal.close()
 
 
-def rehearse(cluster: Cluster, state: AdoptionRecord, client: ClientContainer) -> None:
+def rehearse(cluster: Cluster, record: AdoptionRecord, client: ClientContainer) -> None:
     """Start a node on throwaway data, and the real endpoint beside the old service, and connect through it.
 
     Call `remove_rehearsal` afterwards, also after an error.
@@ -112,49 +114,50 @@ def rehearse(cluster: Cluster, state: AdoptionRecord, client: ClientContainer) -
     containers.files.put(node, _ROOT, packed({PurePosixPath("haop-rehearsal"): ""}))
     with alongside(lambda: runtime.start(services[node]), client.get):  # first, because initdb takes longest
         running.provide_service(cluster)
-        if state.override:
-            host = endpoint = _second_endpoint(spec)
-            trial_container.start(state.override, host, cluster.project.dot_haop)
+        if record.override:
+            host = endpoint = _trial_endpoint_name(spec)
+            trial_container.start(record.override, host, cluster.project.dot_haop)
         else:
             runtime.start(services[_ENDPOINT])
             host, endpoint = PRIMARY_NAME, containers.id(_ENDPOINT)
-    asking, login = client.get(), Login(user=secrets.monitor_user, password=secrets.monitor_password)
-    _await_answer(cluster, node, endpoint, lambda: asking.ask(host, login, _WRITE))
+    psql_client, login = client.get(), Login(user=secrets.monitor_user, password=secrets.monitor_password)
+    _await_answer(cluster, node, endpoint, lambda: psql_client.ask(host, login, _WRITE))
 
 
-def remove_rehearsal(cluster: Cluster, state: AdoptionRecord) -> None:
-    """Remove its node and its endpoint, if they exist. The node's data are in the container itself."""
+def remove_rehearsal(cluster: Cluster, record: AdoptionRecord) -> None:
+    """Remove the rehearsal's node and endpoint, if they exist. The node's data are in the container itself."""
     spec, containers = cluster.project.spec, cluster.runtime.containers(_ENDPOINT)
     with alongside(lambda: containers.remove(spec.nodes[1].name)):
-        if state.override:
-            temporary.remove(containers.client, _second_endpoint(spec))
+        if record.override:
+            temporary.remove(containers.client, _trial_endpoint_name(spec))
         else:
             containers.remove(_ENDPOINT)
 
 
-def hold_clients(asking: Client) -> float:
+def hold_clients(psql_client: Client) -> float:
     """Let the endpoint, before its start, admit only this client. Returns the Unix time until which it does."""
-    deadline, containers = int(SYSTEM_CLOCK.now().timestamp()) + _HOLD_SECONDS, asking.containers
+    deadline, containers = int(SYSTEM_CLOCK.now().timestamp()) + _HOLD_SECONDS, psql_client.containers
     containers.inspect(_ENDPOINT)
-    containers.files.put(_ENDPOINT, _ROOT, packed({PurePosixPath("haop-admit"): f"{asking.address} {deadline}\n"}))
+    containers.files.put(_ENDPOINT, _ROOT, packed({PurePosixPath("haop-admit"): f"{psql_client.address} {deadline}\n"}))
     return deadline
 
 
 def admit_clients(cluster: Cluster) -> None:
+    """Let the endpoint admit all clients again after `hold_clients`."""
     cluster.runtime.run_script(cluster.sidecar(_ENDPOINT), "admit")
 
 
-def verify(cluster: Cluster, state: AdoptionRecord, asking: Client, before: Mapping[str, str | None]) -> None:
+def verify(cluster: Cluster, record: AdoptionRecord, psql_client: Client, before: Mapping[str, str | None]) -> None:
     """Connect as the application does, and compare the session's settings with those that the old server gave it.
 
     Raises:
         Failed: with the cause.
     """
     spec = cluster.project.spec
-    host = state.override.service if state.override else PRIMARY_NAME
+    host = record.override.service if record.override else PRIMARY_NAME
     login, statement = cluster.accounts.application, _WRITE + settings_query(spec)
-    endpoint = asking.containers.id(_ENDPOINT)
-    after = json.loads(_await_answer(cluster, "db1", endpoint, lambda: asking.ask(host, login, statement)))
+    endpoint = psql_client.containers.id(_ENDPOINT)
+    after = json.loads(_await_answer(cluster, "db1", endpoint, lambda: psql_client.ask(host, login, statement)))
     needed = {*re.findall(r"(?m)^([\w.]+) =", cluster.settings())} - spec.parameters.keys()
     needed.add("max_connections")  # raised by `rules.OWN_CONNECTIONS`
     if "cron.use_background_workers" in needed and "cron.max_running_jobs" not in spec.parameters:
@@ -164,7 +167,7 @@ def verify(cluster: Cluster, state: AdoptionRecord, asking: Client, before: Mapp
 
 
 def settings_query(spec: ClusterSpec) -> str:
-    """A session's settings as JSON; pg_settings leaves out those that no loaded library knows."""
+    """Return the query for a session's settings as JSON, including the custom ones that pg_settings leaves out."""
     custom = ",".join(name for name in spec.parameters if "." in name)  # letters, digits, dots and underscores
     return f"""SELECT pg_catalog.json_object_agg(name, setting) FROM (
         SELECT pg_catalog.lower(name) AS name, setting FROM pg_catalog.pg_settings WHERE context <> 'internal'
@@ -176,23 +179,25 @@ def settings_query(spec: ClusterSpec) -> str:
 def changed_settings(
     before: Mapping[str, str | None], after: Mapping[str, str | None], needed: Collection[str]
 ) -> list[str]:
-    """The differences, except in the settings that replication and haop need. Values may be secret.
+    """Return the names of the settings that differ, except for those that replication and haop need.
+
+    The values may be secret.
 
     >>> changed_settings({"timezone": "Asia/Tokyo", "port": "5433"}, {"timezone": "GMT", "port": "5432"}, ())
     ['timezone']
     """
     compared = (
-        name for name in before if not (name in OWN_PARAMETERS or name in needed or _OF_THE_NODE.fullmatch(name))
+        name for name in before if not (name in OWN_PARAMETERS or name in needed or _NODE_SPECIFIC.fullmatch(name))
     )
     return [name for name in compared if before[name] != after.get(name)]
 
 
-def _second_endpoint(spec: ClusterSpec) -> str:
+def _trial_endpoint_name(spec: ClusterSpec) -> str:
     return f"{spec.name}-adopt-rehearsal"
 
 
 def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], str]) -> str:
-    """Ask until the endpoint in that container answers: as long as the node starts, and then for some seconds."""
+    """Wait for the node to start, then retry `ask` for some seconds, and return its answer. Raises `Failed`."""
     containers, failures = cluster.runtime.containers(node), []
 
     def answer() -> tuple[str] | None:

@@ -1,4 +1,4 @@
-"""`haop adopt --use-files` and `--discard-files`: the decision on files that were put into the volume."""
+"""`haop adopt --use-files` and `--discard-files`: keep or delete a data directory that the owner has replaced."""
 
 from haop.application import database_service
 from haop.backup import repository
@@ -21,7 +21,7 @@ from haop.system.progress import Progress
 
 
 def find(cluster: Cluster, progress: Progress) -> str:
-    """The node with such files.
+    """Return the node whose data directory the owner has replaced with a copy.
 
     Raises:
         Refused: there is none.
@@ -39,17 +39,19 @@ def find(cluster: Cluster, progress: Progress) -> str:
 
 
 def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessment, str | None]:
-    """Make these files the cluster's data. Returns its state, and how to delete the data that it had.
+    """Make the node's replaced data directory the cluster's data.
+
+    Returns the cluster's status, and the command that deletes the former data if another node has kept them.
 
     Raises:
-        HaopError: they cannot be recovered; the other nodes are unchanged.
+        HaopError: the files cannot be recovered; the other nodes are unchanged.
     """
     spec, runtime = cluster.project.spec, cluster.runtime
     others = _others_with_data(cluster, node)
     with _Outage(cluster, progress).ended_on_error(), audited(cluster.project, "adopt --use-files", node=node):
         runtime.stop(node)
         with progress.step(f"recover the files in the volume of {node}"):
-            highest, note = _history(cluster)
+            highest, note = _timeline_and_restore_note(cluster)
             try:
                 adopted_volume.run(cluster, node, "use", str(highest), note)
             except HaopError as error:
@@ -69,7 +71,7 @@ def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessm
 
 
 def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessment:
-    """Delete these files, and go on with the data of the other nodes.
+    """Delete the node's replaced data directory, and start the cluster with the data of the other nodes.
 
     Raises:
         Refused: no other node has data.
@@ -93,7 +95,7 @@ def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessmen
 
 
 class _Outage(outage.Outage):
-    """No node starts while the decision on the files is not carried out."""
+    """Starts the cluster after an error, but only once the replaced data directory is accepted or deleted."""
 
     def start(self) -> None:
         adopted_volume.require_own_files(cluster := self.cluster)
@@ -104,13 +106,13 @@ class _Outage(outage.Outage):
 
 
 def _others_with_data(cluster: Cluster, node: str) -> list[str]:
-    """The primary first."""
+    """Return the other nodes that have a data directory, the primary first."""
     roles = {each.name: cluster.engine.role_on_disk(each.name) for each in cluster.project.spec.nodes}
     return sorted((name for name in roles if name != node and roles[name]), key=lambda n: roles[n] is not Role.PRIMARY)
 
 
-def _history(cluster: Cluster) -> tuple[int, str]:
-    """The highest timeline so far, and the note with which the archive takes the next one for a restore."""
+def _timeline_and_restore_note(cluster: Cluster) -> tuple[int, str]:
+    """Return the highest timeline so far, and the note that tells the archive that the next timeline is a restore."""
     operations = cluster.engine.guard_operations
     assert operations
     highest = operations.highest_timeline()

@@ -1,4 +1,4 @@
-"""Follows a rename of the application's folder, or of haop's folder in it."""
+"""Updates the stored paths after a rename of the application's folder, or of the project folder in it."""
 
 from dataclasses import replace
 from functools import partial
@@ -17,54 +17,61 @@ from haop.state.core.failover import PAUSE_DOWN
 from haop.system.progress import Progress
 
 
-def require_same_folder(lines: Override, root: Path) -> None:
+def require_same_folder(override: Override, root: Path) -> None:
     """Raise `Refused` if the application's folder has moved: Compose may take it for another project."""
-    if Path(lines.project.folder).resolve() != root.parent:
+    if Path(override.project.folder).resolve() != root.parent:
         hint = (
             only_up("follow it")
-            if relocation.has_moved(lines, root)
+            if relocation.has_moved(override, root)
             else "run it there, or give the folder its former name; for a separate cluster, there: haop copy FOLDER"
         )
-        raise Refused(f"the Compose project was adopted in {lines.project.folder}", hint=hint)
+        raise Refused(f"the Compose project was adopted in {override.project.folder}", hint=hint)
 
 
 def apply_rename(
-    cluster: Cluster, state: AdoptionRecord, progress: Progress, *, successor: Path | None = None
+    cluster: Cluster, record: AdoptionRecord, progress: Progress, *, successor: Path | None = None
 ) -> Cluster:
-    """Write the new paths and the project's new name. Returns the cluster with them; idempotent.
+    """Write a renamed folder's paths and Compose project name, and return the updated cluster. Idempotent.
 
-    If the cluster has moved to the folder `successor`, the lines go on naming that.
+    If the cluster has moved to the folder `successor`, the override keeps naming that folder.
     """
-    root, lines = cluster.project.root, state.override
-    assert lines
-    if not relocation.has_moved(lines, root):
-        _apply_project_folder_rename(root, state)
+    root, override = cluster.project.root, record.override
+    assert override
+    if not relocation.has_moved(override, root):
+        _apply_project_folder_rename(root, record)
         return cluster
-    old, new = lines.project.folder, str(root.parent)
+    old, new = override.project.folder, str(root.parent)
     with progress.step(f"follow the folder from {old} to {new}"):
-        here = relocation.after_rename(root, lines)
-        project = here.project
+        relocated = relocation.after_rename(root, override)
+        project = relocated.project
         _remove_containers_with_mounts_in(cluster, old)
         networks = cluster.project.spec.compose.networks
         cluster = cluster.edited(
-            Edit(CONFIG, partial(relocation.relocated_config, old=lines.project, new=project, networks=networks))
+            Edit(CONFIG, partial(relocation.relocated_config, old=override.project, new=project, networks=networks))
         )
         cluster = save_edits(cluster)  # before the record, which alone knows the former path
-        here = relocation.write_names(replace(here, copy=_backup_path(lines, root)), successor or root)
-        taken = replace(state.taken, volume=relocation.moved_path(state.taken.volume, old, new))
-        is_marked = state.is_marked and project.name == lines.project.name  # else it has another volume
-        replace(state, override=relocation.with_project_folder(here, root), taken=taken, is_marked=is_marked).save(root)
+        relocated = relocation.write_names(replace(relocated, copy=_backup_path(override, root)), successor or root)
+        data_volume = replace(record.taken, volume=relocation.moved_path(record.taken.volume, old, new))
+        is_marked = record.is_marked and project.name == override.project.name  # else it has another volume
+        replace(
+            record, override=relocation.with_project_folder(relocated, root), taken=data_volume, is_marked=is_marked
+        ).save(root)
     return cluster
 
 
-def _apply_project_folder_rename(root: Path, state: AdoptionRecord) -> None:
-    lines = state.override
-    if lines and (named := override_file.named_folder(lines)) and not (named / CONFIG).exists():
-        replace(state, override=relocation.write_names(replace(lines, copy=_backup_path(lines, root)), root)).save(root)
+def _apply_project_folder_rename(root: Path, record: AdoptionRecord) -> None:
+    override = record.override
+    if override and (named := override_file.named_folder(override)) and not (named / CONFIG).exists():
+        replace(
+            record, override=relocation.write_names(replace(override, copy=_backup_path(override, root)), root)
+        ).save(root)
 
 
 def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
-    """Docker could neither start such a container again nor read its files. The guard's is replaced by `haop up`."""
+    """Stop and remove the nodes and sidecars that have a bind mount in the folder's former path.
+
+    Docker could neither start such a container again nor read its files. `haop up` replaces the guard's container.
+    """
     spec = cluster.project.spec
     for name in (*spec.own_sidecars, *(node.name for node in spec.nodes)):
         containers = cluster.runtime.containers(name)
@@ -79,5 +86,5 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
                 containers.remove(name)
 
 
-def _backup_path(lines: Override, root: Path) -> str | None:
-    return lines.copy and str(root / ORIGINAL_COMPOSE_FILE.named(Path(lines.copy).stem).in_project)
+def _backup_path(override: Override, root: Path) -> str | None:
+    return override.copy and str(root / ORIGINAL_COMPOSE_FILE.named(Path(override.copy).stem).in_project)

@@ -1,4 +1,4 @@
-"""`haop adopt` for an adopted service: restores haop's folder and lines, and lets the service lead to the cluster."""
+"""`haop adopt` for an adopted service: restores the project folder and the override, and reconnects the service."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -33,21 +33,21 @@ from haop.system.progress import Progress
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Repair:
-    """What an adopted service lacks."""
+    """The plan for reconnecting an adopted service to its cluster."""
 
     root: Path
     record: AdoptionRecord
     lost: LostFolder | None
     files: Sequence[str]  # of --file
-    present: Override  # where the lines are, or were
+    present: Override  # where the override is, or was
     is_written: bool
     start: Placement
-    is_replaced: bool  # its container was created without the lines
+    is_replaced: bool  # its container was created without the override
     problem: str | None  # None: there is nothing to do
 
 
 def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFolder | None = None) -> Repair:
-    """Changes nothing.
+    """Find what keeps an adopted service from reaching its cluster, and return the repair's plan. Changes nothing.
 
     Raises:
         Refused: Compose cannot read the files, or the cluster has moved to a folder that is gone.
@@ -56,7 +56,7 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
     incomplete = root if lost else _incomplete_successor(root)
     project = None if incomplete else _serving_project(root)
     recorded = (project and override_record.override_of(project)) or record.override
-    present, container = override_file.located(recorded, root), _container(recorded)
+    present, container = override_file.located(recorded, root), _service_container(recorded)
     is_written = override_file.is_written(present)
     is_replaced = bool(container and not container.managed_by_haop)
     started = present.project
@@ -82,7 +82,7 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
     elif chosen.lines.file != recorded.file or [*chosen.lines.project.files] != [*recorded.project.files]:
         problem = "its stack is started with other Compose files"
     elif not project.spec.follows:  # there the service starts with the promotion
-        problem = _outage(project, container)
+        problem = _outage_reason(project, container)
     return Repair(
         root=root,
         record=record,
@@ -97,7 +97,10 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
 
 
 def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
-    """Returns the state of the cluster; None on a follower, whose service is not started. Safe to repeat."""
+    """Restore the project folder and the override, and start the adopted service. Idempotent.
+
+    Returns the cluster's status; None on a follower, whose service is not started.
+    """
     root = repair.root
     if lost := repair.lost:
         with progress.step(f"write {root.name} again"):
@@ -118,13 +121,13 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
             unfinished.require_allowed(project, "up", changing=True)
             apply(cluster, progress)  # `haop down` removes the network that the service needs
         override_refresh.provide_volume(cluster, progress)
-        lines = override_refresh.current(project, repair.start.lines)
-        with progress.step(f"write {Path(lines.file).name}"), defer_signals():
-            override_setup.install(lines, repair.record.taken.volume, former=repair.present)
-            record = _save(repair, project, lines)
-        audit.record(project, "adopt", f"haop's lines are in {lines.file}")
+        override = override_refresh.current(project, repair.start.lines)
+        with progress.step(f"write {Path(override.file).name}"), defer_signals():
+            override_setup.install(override, repair.record.taken.volume, former=repair.present)
+            record = _save_override(repair, project, override)
+        audit.record(project, "adopt", f"haop's lines are in {override.file}")
         if project.spec.follows:
-            compose_project.create(lines.project, lines.service)
+            compose_project.create(override.project, override.service)
             return None
         if project.spec.hosts:
             database_service.lead_to(cluster, progress)
@@ -134,16 +137,19 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
 
 
 def _incomplete_successor(root: Path) -> Path | None:
-    """The folder to which the cluster has moved, if it lacks files that haop can write again."""
+    """Return the folder to which the cluster has moved, if it lacks files that haop can write again."""
     if not (departure := moved.departure(load(root))):
         return None
     folder = Path(departure.to)
-    is_whole = (folder / CONFIG).exists() and (folder / ENV).exists()
-    return folder if not is_whole and join.is_restorable(folder) else None
+    is_complete = (folder / CONFIG).exists() and (folder / ENV).exists()
+    return folder if not is_complete and join.is_restorable(folder) else None
 
 
 def _serving_project(root: Path) -> Project:
-    """After a move the service must not lead to the old cluster, which has older data."""
+    """Return the project that the service must use: the one in `root`, or its successor after a move.
+
+    The old cluster of a move has older data.
+    """
     project = load(root)
     if not (departure := moved.departure(project)):
         return project
@@ -152,25 +158,25 @@ def _serving_project(root: Path) -> Project:
     return load(Path(departure.to))
 
 
-def _container(lines: Override) -> OldContainer | None:
-    """That of the service, unless it was started from another folder."""
+def _service_container(override: Override) -> OldContainer | None:
+    """Return the adopted service's container; None if it has none, or was started from another folder."""
     with connect_client() as docker, suppress(Refused):  # Compose has just removed it
-        if listed := docker.of_service(lines):
+        if listed := docker.of_service(override):
             found = docker.find(listed["Id"])
-            if found.project and Path(found.project.folder).resolve() == Path(lines.project.folder).resolve():
+            if found.project and Path(found.project.folder).resolve() == Path(override.project.folder).resolve():
                 return found
             if found.project and found.managed_by_haop and not compose_project.existing_files(found.project):
                 return found  # its labels keep the path from before a rename
     return None
 
 
-def _outage(project: Project, container: OldContainer | None) -> str | None:
+def _outage_reason(project: Project, container: OldContainer | None) -> str | None:
     if not (container and container.running):
         return "it does not run"
     return next((finding.message for finding in adopt.outages(status.observe(Cluster.of(project)))), None)
 
 
-def _save(repair: Repair, project: Project, lines: Override) -> AdoptionRecord:
+def _save_override(repair: Repair, project: Project, override: Override) -> AdoptionRecord:
     if project.spec.hosts:
-        HOSTS_OVERRIDE.write(project, lines)
-    return replace(repair.record, override=lines).save(repair.root)
+        HOSTS_OVERRIDE.write(project, override)
+    return replace(repair.record, override=override).save(repair.root)

@@ -1,4 +1,4 @@
-"""`haop adopt`, and the options that replace an adopted cluster's data: what is told and asked between the steps."""
+"""The dialogue of `haop adopt`: confirms and runs an adoption, a repair or a replacement of the data, and reports."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -18,6 +18,7 @@ from haop.system.dialogue import Operator, on_interrupt
 
 
 def is_complete(plan: Adoption | AdoptionRecord) -> bool:
+    """Return whether the adoption has finished, and no undo has released its volume."""
     return isinstance(plan, AdoptionRecord) and plan.done and not plan.released
 
 
@@ -26,12 +27,12 @@ def container_name(plan: Adoption | AdoptionRecord) -> str:
 
 
 def short_path(root: Path) -> str:
-    """The project's folder, from the operator's if it is below that."""
+    """Return the path relative to the working directory if it lies below that, else unchanged."""
     return str(root.relative_to(Path.cwd()) if root.is_relative_to(Path.cwd()) else root)
 
 
 def command_for(root: Path, plan: Adoption | AdoptionRecord | None = None) -> str:
-    """`haop`, with -C unless it finds the project from the operator's folder after the adoption."""
+    """Return `haop`, with -C unless the working directory leads to the project after the adoption."""
     try:
         is_found = location.find(Path.cwd()) == root
     except (Refused, OSError):
@@ -51,7 +52,7 @@ def naming_folder(haop: str) -> Iterator[None]:
 
 
 def run(root: Path, plan: Adoption | AdoptionRecord, passwords: Sequence[str], operator: Operator) -> None:
-    """Ask, then adopt, or complete an adoption.
+    """Ask for confirmation, run or resume the adoption, and print its summary.
 
     Raises:
         HaopError: the data are in the cluster, but the application cannot work.
@@ -61,8 +62,8 @@ def run(root: Path, plan: Adoption | AdoptionRecord, passwords: Sequence[str], o
         question = f"The cluster in {root} has the data of {container_name(plan)}. Complete the adoption?"
     operator.confirm(question)
     haop = command_for(root, plan)
-    ways_on = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
-    with on_interrupt(operator.remark, lambda: ways_on), naming_folder(haop):
+    next_steps = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
+    with on_interrupt(operator.remark, lambda: next_steps), naming_folder(haop):
         assessment = adopt.execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)
     operator.remark("")
@@ -71,16 +72,16 @@ def run(root: Path, plan: Adoption | AdoptionRecord, passwords: Sequence[str], o
 
 
 def run_repair(plan: repair.Repair, operator: Operator) -> None:
-    """Ask, then let an adopted service lead to its cluster again.
+    """Ask for confirmation, then reconnect an adopted service to its cluster.
 
     Raises:
         HaopError: the application cannot work.
     """
-    lines = plan.start.lines
+    override = plan.start.lines
     if plan.record.dump and (plan.is_replaced or not plan.is_written):
         operator.warn(f"what was written without haop's lines is in {plan.record.taken.volume}, and not in the cluster")
-    operator.confirm(f"Start {lines.service} with haop's lines in {Path(lines.file).name}?")
-    result = f"{lines.service} leads to the cluster again"
+    operator.confirm(f"Start {override.service} with haop's lines in {Path(override.file).name}?")
+    result = f"{override.service} leads to the cluster again"
     if assessment := repair.execute(plan, operator):
         _report(operator, assessment, "the data are in the cluster")
         result += f"; if your other services are stopped: {plan.start.command}"
@@ -89,14 +90,14 @@ def run_repair(plan: repair.Repair, operator: Operator) -> None:
 
 def replace_data(cluster: Cluster, action: str, named: str | None, operator: Operator, *, dry_run: bool) -> None:
     """Do --afresh, --use-files or --discard-files; `named` is the container, if the command names one."""
-    if named and (state := AdoptionRecord.read(cluster.project.root)):
-        state.require_named(named)
+    if named and (record := AdoptionRecord.read(cluster.project.root)):
+        record.require_named(named)
     replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]
     replace(cluster, operator, dry_run=dry_run)
 
 
 def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
-    state, service = afresh.plan(cluster)
+    record, service = afresh.plan(cluster)
     operator.remark(
         f"plan: delete all data of the service {service} (the cluster {cluster.project.spec.name}), and its added roles"
     )
@@ -108,7 +109,7 @@ def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     if dry_run:
         return
     operator.confirm_name("This deletes the application's data.", cluster.project.spec.name)
-    _report(operator, afresh.execute(cluster, state, operator), "the database is new")
+    _report(operator, afresh.execute(cluster, record, operator), "the database is new")
     operator.remark("the database is new; start or restart your application")
 
 
@@ -142,7 +143,7 @@ def _discard_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> No
     operator.remark("the files are deleted; the cluster goes on with its own data")
 
 
-def _report(operator: Operator, assessment: Assessment, done: str, way_back: str = "", haop: str = "haop") -> None:
+def _report(operator: Operator, assessment: Assessment, done: str, undo_hint: str = "", haop: str = "haop") -> None:
     """Print the problems of the cluster.
 
     Raises:
@@ -155,5 +156,5 @@ def _report(operator: Operator, assessment: Assessment, done: str, way_back: str
     if failures:
         raise HaopError(
             f"{done}, but {failures[0].message}",
-            hint=with_folder(Hint(f"{failures[0].hint}{way_back}", includes=[failures[0].hint]), haop),
+            hint=with_folder(Hint(f"{failures[0].hint}{undo_hint}", includes=[failures[0].hint]), haop),
         )

@@ -40,7 +40,7 @@ PLAIN_DEFAULTS = {
     "tcp_keepalives_idle": "0",
     "tcp_keepalives_interval": "0",
 }
-# On one node at once: the guard's two probes, its metrics, its findings and its keeper of slots; two endpoints, the
+# On one node at once: the guard's two probes, its metrics, its findings and its slot sync; two endpoints, the
 # health check, the backup service, the link of a follower, the exporter, and a command.
 OWN_CONNECTIONS = 12
 _LOGS_LOCK_WAITS_SINCE = 19
@@ -83,10 +83,10 @@ def decide(
         database: the application's database.
         known: the passwords that haop has found, by role.
     """
-    taken = AdoptedVolume.of(old.mounts, server.data, server.major)
-    assert taken
+    data_volume = AdoptedVolume.of(old.mounts, server.data, server.major)
+    assert data_volume
     known = _valid_in_env(known)
-    owner = _owner(old, server, database, known)
+    owner = _application_role(old, server, database, known)
     if dump := choices.dump:
         accepted = {name: value for name, value in server.settings.items() if name not in dump.rejected}
         server = replace(server, settings=accepted, checksums=True)
@@ -98,7 +98,7 @@ def decide(
         image=dump.image if dump else choices.image or old.image, platform=choices.service.get("platform")
     )
     first, *more = choices.ports
-    volume = dump.volume if dump else taken.volume
+    volume = dump.volume if dump else data_volume.volume
     nodes = (NodeSpec("db1", first, volume), *(NodeSpec(f"db{i}", port) for i, port in enumerate(more, start=2)))
     spec = ClusterSpec(
         name=choices.name,
@@ -108,7 +108,7 @@ def decide(
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=container_settings.of_nodes(compose, old, server, taken),
+        compose=container_settings.of_nodes(compose, old, server, data_volume),
         endpoint=_endpoint(old, server, choices) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
@@ -122,7 +122,7 @@ def decide(
         environment[ADMIN_KEY] = secrets.token_urlsafe(24)
     return Adoption(
         container=old,
-        taken=taken,
+        taken=data_volume,
         spec=spec,
         environment=environment | container_settings.variables(old),
         accounts=tuple(accounts.values()),
@@ -133,11 +133,11 @@ def decide(
                 if choices.in_place
                 else _address_remarks(old, server, spec)
             ),
-            *container_settings.remarks(old, server, spec.compose, taken, choices.service),
-            *(() if choices.in_place else _volume_remarks(old, taken)),
+            *container_settings.remarks(old, server, spec.compose, data_volume, choices.service),
+            *(() if choices.in_place else _volume_remarks(old, data_volume)),
             *_archive_remarks(spec),
             *_reader_remarks(old, spec),
-            *(_dump_remarks(old, server, dump, taken) if dump else ()),
+            *(_dump_remarks(old, server, dump, data_volume) if dump else ()),
             *_data_remarks(server, spec, dropped),
         ),
     )
@@ -146,9 +146,9 @@ def decide(
 def with_new_password(
     old: OldContainer, server: OldServer, database: OldDatabase, known: Mapping[str, str]
 ) -> list[str]:
-    """The roles whose existing password would be replaced."""
+    """Return the roles whose existing password would be replaced."""
     known = _valid_in_env(known)
-    needed = dict.fromkeys((_owner(old, server, database, known), "postgres"))
+    needed = dict.fromkeys((_application_role(old, server, database, known), "postgres"))
     return [name for name in needed if name not in known and (role := server.role(name)) and role.verifier]
 
 
@@ -157,7 +157,7 @@ def _valid_in_env(known: Mapping[str, str]) -> dict[str, str]:
 
 
 def _endpoint(old: OldContainer, server: OldServer, choices: Choices) -> ProxySpec:
-    """An endpoint on the old port that admits the same remote addresses as the old server."""
+    """Return an endpoint on the old port that admits the same remote addresses as the old server."""
     address, port = old.published.get(server.port, ("", 0))
     allow = []
     if old.is_public:
@@ -178,7 +178,7 @@ def _endpoint(old: OldContainer, server: OldServer, choices: Choices) -> ProxySp
 
 
 def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
-    """Settings for `[postgres.parameters]`, and the names of those that are not carried over."""
+    """Return the old server's settings for `[postgres.parameters]`, and the names of the settings that are dropped."""
     kept, dropped = {}, []
     for name, value in server.settings.items():
         key = name.lower()
@@ -196,12 +196,12 @@ def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], lis
 
 
 def shown_settings(spec: ClusterSpec) -> dict[str, str]:
-    """The carried settings, without the values that seem to be secret."""
+    """Return the cluster's PostgreSQL settings for display, hiding the values that seem to be secret."""
     return {name: _HIDDEN if _SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
 
 
-def _owner(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
-    """The application's role: the database's owner, else the image's superuser. A known password wins."""
+def _application_role(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
+    """Return the application's role: the database's owner, else the image's superuser. A known password wins."""
     usable = [
         role.name
         for role in map(server.role, (database.owner, old.login))
@@ -217,7 +217,7 @@ def _is_scram(server: OldServer, name: str) -> bool:
 
 
 def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
-    """Alternative names for haop's own roles whose default name is taken."""
+    """Return alternative names for haop's own roles whose default name is taken."""
     taken = {owner, *(role.name for role in server.roles)}
     names = {}
     for key, default in _HAOP_ROLES.items():
@@ -230,7 +230,7 @@ def _haop_roles(server: OldServer, owner: str) -> dict[str, str]:
 def _access_remarks(
     server: OldServer, spec: ClusterSpec, database: OldDatabase, known: Collection[str]
 ) -> Iterator[Remark]:
-    """Remarks on roles and passwords; `known` are the roles whose passwords haop has."""
+    """Yield remarks on roles and passwords; `known` are the roles whose passwords haop has."""
     owner, postgres = server.role(spec.owner), server.role("postgres")
     md5 = [role.name for role in server.roles if role.name in known and (role.verifier or "").startswith("md5")]
     if spec.owner in known:
@@ -292,7 +292,7 @@ def _access_remarks(
 
 
 def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) -> Iterator[Remark]:
-    """Remarks on the changed address."""
+    """Yield remarks on the changed address."""
     address, published = old.published.get(server.port, ("", 0))
     port, backup_containers = spec.nodes[0].port, ", ".join(old.backup_containers)
     if published and address not in {"127.0.0.1", "::1"}:
@@ -320,7 +320,7 @@ def _address_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec) ->
 
 
 def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec, choices: Choices) -> Iterator[Remark]:
-    """Remarks on the address and the Compose project in an in-place adoption."""
+    """Yield remarks on the address and the Compose project in an in-place adoption."""
     assert spec.endpoint
     others = [role.name for role in server.roles if role.login and role.name not in {spec.owner, "postgres"}]
     if old.is_public:
@@ -378,11 +378,11 @@ def _archive_remarks(spec: ClusterSpec) -> Iterator[Remark]:
         )
 
 
-def _volume_remarks(old: OldContainer, taken: AdoptedVolume) -> Iterator[Remark]:
-    """The commands that can delete the volume of a container that is kept."""
-    if old.needs_dump or taken.volume.startswith("/"):
+def _volume_remarks(old: OldContainer, data_volume: AdoptedVolume) -> Iterator[Remark]:
+    """Yield warnings about the commands that could delete the adopted volume through the old container."""
+    if old.needs_dump or data_volume.volume.startswith("/"):
         return
-    is_anonymous = any(mount.anonymous and mount.source == taken.volume for mount in old.mounts)
+    is_anonymous = any(mount.anonymous and mount.source == data_volume.volume for mount in old.mounts)
     if old.stack:
         hint = f"remove {old.service} from that Compose file"
         if not is_anonymous:
@@ -403,23 +403,25 @@ def _volume_remarks(old: OldContainer, taken: AdoptedVolume) -> Iterator[Remark]
 
 
 def _reader_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]:
-    """What the copies of a backup container are worth."""
+    """Yield a warning that file-level backups by containers that read the volume may be corrupt or outdated."""
     if not old.volume_readers:
         return
     stop = f"docker compose stop {old.service}" if spec.application.stops_nodes else "haop down"
-    worth = f"a copy is complete only after {stop}; while db1 runs it may be corrupt, or lack commits"
+    caveat = f"a copy is complete only after {stop}; while db1 runs it may be corrupt, or lack commits"
     if old.needs_dump:
-        worth = f"its copies get no more writes, because the data go into another volume; of that, {worth}"
+        caveat = f"its copies get no more writes, because the data go into another volume; of that, {caveat}"
     yield Remark(
         code="volume-readers",
-        message=f"{', '.join(old.volume_readers)} can read its volume: {worth}",
+        message=f"{', '.join(old.volume_readers)} can read its volume: {caveat}",
         hint=f"copy all of {spec.application.volumes['db1']}, and do not mount it by volumes_from; "
         f"{NOTE} in it says how to start a copy",
     )
 
 
-def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken: AdoptedVolume) -> Iterator[Remark]:
-    """Remarks on what a dump and another version change."""
+def _dump_remarks(
+    old: OldContainer, server: OldServer, dump: DumpChoices, data_volume: AdoptedVolume
+) -> Iterator[Remark]:
+    """Yield remarks on what a dump and another version change."""
     yield Remark(
         code="new-version",
         message=f"applications get PostgreSQL {dump.postgres} instead of {old.version}, and its versions of extensions",
@@ -427,7 +429,8 @@ def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken
     )
     yield Remark(
         code="old-volume",
-        message=f"{taken.volume} keeps the data of today: if the old container or service is started, it serves those",
+        message=f"{data_volume.volume} keeps the data of today: "
+        "if the old container or service is started, it serves those",
         hint="delete it when you no longer need the way back",
     )
     if dump.rejected:
@@ -456,7 +459,7 @@ def _dump_remarks(old: OldContainer, server: OldServer, dump: DumpChoices, taken
 
 
 def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) -> Iterator[Remark]:
-    """Remarks on databases and settings; `dropped` settings are not carried over."""
+    """Yield remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.collation_matches]
     hidden = [name for name in spec.parameters if _SECRET_SETTING.fullmatch(name)]

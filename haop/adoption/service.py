@@ -1,4 +1,4 @@
-"""Replaces the container of an adopted service in `haop up`, where the present one does not do."""
+"""Replaces the container of an adopted service in `haop up`, if it is outdated or missing."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -20,50 +20,55 @@ from haop.system.progress import Progress
 
 
 def renew(cluster: Cluster, progress: Progress) -> None:
-    """Replace a container of an earlier release, one with another version's pg_dump, or one of a renamed project."""
+    """Update the override, and replace the adopted service's container if it is outdated or lost.
+
+    A container is outdated if it is of an earlier release or a renamed project, or has another version's pg_dump.
+    """
     project = cluster.project
-    state = None if project.spec.hosts else AdoptionRecord.read(project.root)
-    if (state and not state.done) or not (
-        (lines := override_record.override_of(project)) and override_file.is_written(lines)
+    record = None if project.spec.hosts else AdoptionRecord.read(project.root)
+    if (record and not record.done) or not (
+        (override := override_record.override_of(project)) and override_file.is_written(override)
     ):
         return
-    has_new_lines = database_service.update_override(cluster, progress)
+    has_new_override = database_service.update_override(cluster, progress)
     with connect_client() as docker:
-        found = docker.of_service(lines)
-        was_removed = not found and docker.application_runs(lines)  # else the stack is down on purpose
+        found = docker.of_service(override)
+        was_removed = not found and docker.application_runs(override)  # else the stack is down on purpose
     is_lost = not found and replacement.pending(project)  # as after the loss of the machine
-    if state and is_lost:
+    if record and is_lost:
         database_service.start(cluster, progress)
-    elif state and was_removed:
+    elif record and was_removed:
         database_service.start(cluster, progress)
         ENDPOINT.after_up(cluster, progress)
-    elif found and _needs_replacement(cluster, lines, found["Labels"], has_new_lines=has_new_lines):
-        with progress.step(f"replace the container of {lines.service}"):
-            _replace(cluster, lines, progress, is_running=found["State"] == "running")
-    if state and (is_lost or not state.is_marked):
-        placeholder_volume.mark(cluster, replace(state, override=override_record.override_of(project)))
+    elif found and _needs_replacement(cluster, override, found["Labels"], has_new_override=has_new_override):
+        with progress.step(f"replace the container of {override.service}"):
+            _replace_container(cluster, override, progress, is_running=found["State"] == "running")
+    if record and (is_lost or not record.is_marked):
+        placeholder_volume.mark(cluster, replace(record, override=override_record.override_of(project)))
 
 
-def _needs_replacement(cluster: Cluster, lines: Override, labels: Mapping[str, str], *, has_new_lines: bool) -> bool:
+def _needs_replacement(
+    cluster: Cluster, override: Override, labels: Mapping[str, str], *, has_new_override: bool
+) -> bool:
     spec = cluster.project.spec
-    if ADOPTED_SERVICE_OF not in labels:  # it was started without the lines; a finding says so
+    if ADOPTED_SERVICE_OF not in labels:  # it was started without the override; a finding says so
         return False
-    if adopted_service.SETTINGS not in labels or labels.get(ADOPTED) != lines.project.name:
+    if adopted_service.SETTINGS not in labels or labels.get(ADOPTED) != override.project.name:
         return True
     if spec.hosts:
         return False
     version = findings.clients_version(cluster)
-    return version < spec.postgres or (has_new_lines and version > spec.postgres)
+    return version < spec.postgres or (has_new_override and version > spec.postgres)
 
 
-def _replace(cluster: Cluster, lines: Override, progress: Progress, *, is_running: bool) -> None:
+def _replace_container(cluster: Cluster, override: Override, progress: Progress, *, is_running: bool) -> None:
     if cluster.project.spec.hosts and not is_running:  # a spare copy of the application
-        compose_project.create(lines.project, lines.service)
+        compose_project.create(override.project, override.service)
         return
     names = cluster.project.spec.application.sidecars
     with claims.claim(cluster.project, names):
         ENDPOINT.stop(cluster)
-        compose_project.start(lines.project, lines.service)
+        compose_project.start(override.project, override.service)
         for name in names:
             with suppress(HaopError):  # the next step reports a Docker that does not answer
                 cluster.runtime.containers(name).exists(name)  # finds the new one

@@ -7,6 +7,8 @@ from typing import Any
 
 
 class Fate(StrEnum):
+    """How an adoption treats a key of the Compose service."""
+
     NODES = "the nodes get it"
     ENDPOINT = "it describes the service, which is the endpoint"
     NAMED = "the nodes do not get it, and the plan says so"
@@ -45,7 +47,7 @@ _NOT_FOR_SERVERS = re.compile(
 
 
 def with_fate(config: Mapping[str, Any], fate: Fate) -> list[str]:
-    """The keys of a service that have this fate. One that a later Compose has added is named."""
+    """Return the service's keys that an adoption treats in this way. An unknown key counts as `NAMED`."""
     found = {key for key, value in config.items() if value and not key.startswith("x-")}
     keys = [key for key in found if KEYS.get(key, Fate.NAMED) is fate]
     has_reservations = config.get("deploy", {}).get("resources", {}).get("reservations")
@@ -53,7 +55,7 @@ def with_fate(config: Mapping[str, Any], fate: Fate) -> list[str]:
 
 
 def of_servers(variables: Mapping[str, str]) -> dict[str, str]:
-    """The variables that a server or its extensions may read.
+    """Return the variables that a server or its extensions may read.
 
     >>> of_servers({"TZ": "Asia/Tokyo", "PGTZ": "Asia/Tokyo", "POSTGRES_DB": "shop", "PGSODIUM_KEY": "k"})
     {'TZ': 'Asia/Tokyo', 'PGSODIUM_KEY': 'k'}

@@ -8,20 +8,23 @@ from haop.operations.status import Assessment
 
 
 def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]:
-    """Nothing is called protected while the cluster has a problem. `haop` is the beginning of each command."""
+    """Yield the summary of what the adopted cluster is protected against, and the next step.
+
+    Nothing is called protected while the cluster has a problem. `haop` is the beginning of each command.
+    """
     if any(finding.severity is not Severity.INFO for finding in assessment.findings):
         yield f"adopted, but {spec.name} is not fully protected until the warnings above are resolved"
         yield f"next: {haop} status"
         return
     has_backups = "backup" in spec.sidecars
-    is_unheard = any(finding.code == "nobody-told" for finding in assessment.findings)
+    alerts_fail = any(finding.code == "nobody-told" for finding in assessment.findings)
     yield f"adopted: the cluster {spec.name} is healthy"
     yield "protected against:"
     yield "  - a crash or a hang of PostgreSQL: automatic failover to a standby"
     if has_backups:
         is_pending = any(finding.code == "backup-none" for finding in assessment.findings)
         yield f"  - deleted data: continuous backups{', once the first one is complete' if is_pending else ''}"
-    if spec.notify and not is_unheard:
+    if spec.notify and not alerts_fail:
         yield f"  - unnoticed failures: alerts, if your address works: {haop} notify test"
     yield "not protected against:"
     yield "  - the loss of this machine or its disk: all nodes are on it"
@@ -29,7 +32,7 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
         yield "  - deleted data: no backups; see [backup] in haop.toml"
     if not spec.notify:
         yield "  - unnoticed failures: no alerts; see [notify] in haop.toml"
-    elif is_unheard:
+    elif alerts_fail:
         yield f"  - unnoticed failures: alerts are not delivered; see why: {haop} status"
     if spec.application.service:
         yield f"next: test a failover, which ends all connections once: {haop} drill failover"

@@ -9,44 +9,45 @@ from haop.model.hint import Hint
 from haop.project import Project, locks
 from haop.project.unfinished import Unfinished, interrupted
 
-_OWN = frozenset({"adopt", "adopt --undo", "doctor", "report"})
+_ALLOWED_COMMANDS = frozenset({"adopt", "adopt --undo", "doctor", "report"})
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
+    """Yield the project's interrupted adoption or undo, with the commands that are still allowed."""
     if not project.spec.application.volumes:
         return
     from haop.application.adoption_record import AdoptionRecord  # noqa: PLC0415 - every command imports this module
 
-    found = AdoptionRecord.read(project.root)
-    if found and not found.released and (finding := outdated_folder(project)):
+    record = AdoptionRecord.read(project.root)
+    if record and not record.released and (finding := outdated_folder(project)):
         yield Unfinished(finding, {"report"}, may_look=False)
         return
-    if found and found.released:
+    if record and record.released:
         message, hint = "haop adopt --undo was interrupted", Hint("complete it: haop adopt --undo", "adopt")
-    elif found and (found.override or found.dump) and not found.moved:
+    elif record and (record.override or record.dump) and not record.moved:
         message = "the adoption was interrupted before the cluster got the data"
-        hint = Hint(f"complete it: {found.command(project.root)}; or abandon it: haop adopt --undo", "adopt")
-    elif found and found.moved and not found.done and not locks.command(project):
+        hint = Hint(f"complete it: {record.command(project.root)}; or abandon it: haop adopt --undo", "adopt")
+    elif record and record.moved and not record.done and not locks.command(project):
         finding = Finding(
             code="adoption-incomplete",
             severity=Severity.INFO,  # `haop up` may have made the cluster whole since
             message="haop adopt was interrupted after the cluster got the data",
-            hint=f"complete it: {found.command(project.root)}",
+            hint=f"complete it: {record.command(project.root)}",
         )
         yield Unfinished(finding, includes_up=True)
         return
     else:
         return
-    yield Unfinished(interrupted(message, hint), _OWN, may_look=False)
+    yield Unfinished(interrupted(message, hint), _ALLOWED_COMMANDS, may_look=False)
 
 
 def undone_marker(project: Project) -> Path | None:
-    """What is left of the home after `haop adopt --undo`."""
+    """Return the path of the file that `haop adopt --undo` leaves in place of the state directory, if there is one."""
     return project.state_directory and project.state_directory.with_suffix(".undone")
 
 
 def outdated_folder(project: Project) -> Finding | None:
-    """For a folder that has returned from a backup after the adoption was undone."""
+    """Return a finding if the project folder is from before an undo of its adoption, as after a restore of files."""
     marker = undone_marker(project)
     if not (marker and os.path.exists(marker)):  # noqa: PTH110 - it never raises
         return None
