@@ -15,7 +15,9 @@ from haop.project import moved
 
 
 def require_possible(old: Cluster, new: Cluster) -> None:
-    """Changes nothing. Once writes have stopped, only a wrong target may keep the move from going on.
+    """Refuse a move that cannot succeed. Changes nothing.
+
+    Once writes have stopped, only a wrong target may keep the move from going on.
 
     Raises:
         Refused: the new cluster cannot take the old one's place.
@@ -42,6 +44,7 @@ def require_destination(old: Cluster, folder: Path) -> None:
 
 
 def primary_of(cluster: Cluster) -> str:
+    """Return the name of the cluster's primary. Raises `NoPrimary`."""
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("the cluster to be moved has no primary", hint=f"haop -C {cluster.project.root} status")
     return primary.name
@@ -61,7 +64,7 @@ def require_target(new: Cluster, endpoint: Endpoint) -> None:
 
 
 def uncopied_slots(old: Cluster) -> Sequence[str]:
-    """The replication slots that haop did not create, which the new cluster will not have."""
+    """Return the replication slots that haop did not create, which the new cluster will not have."""
     spec, observed = old.project.spec, old.engine.observe()
     known = {node.slot for node in spec.nodes} | {*map(slot_of, spec.hosts.followers)}
     known |= {slot for sidecar in spec.sidecars.values() for slot in sidecar.slots}

@@ -67,7 +67,7 @@ _LOWEST_PORT = 1024  # in a host's network, only root listens on lower ones
 
 
 def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, str], dict[str, str]]:
-    """The files of the new project; and the tables that would be invalid there, each with the reason.
+    """Return the new project's files by name, and the reason for each table that would be invalid there.
 
     Raises:
         Refused: the hosts cannot run the nodes.
@@ -76,7 +76,7 @@ def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, s
     rendered, invalid = rendering.project(spec, sizing.measure(spec, folder)), {}
     text = rendered[CONFIG]
     check_config(text)
-    for table, values in _carried(old, spec).items():
+    for table, values in _carried_tables(old, spec).items():
         for keys in (values, {key: value for key, value in values.items() if key not in _OPTIONAL}):
             try:
                 check_config(changed := toml_text.with_table(text, table, keys))
@@ -89,23 +89,23 @@ def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, s
         text = toml_text.without_table(text, Offsite.name)
     if old.spec.application.service:
         rendered = {**rendered, gitignore.NAME: gitignore.text(spec)}
-    return {**rendered, CONFIG: text, ENV: _environment(old, rendered[ENV])}, invalid
+    return {**rendered, CONFIG: text, ENV: _env_text(old, rendered[ENV])}, invalid
 
 
 def _specification(old: ClusterSpec, folder: Path, options: InitOptions) -> ClusterSpec:
-    """What the template of `haop init` writes. The nodes have the numbers after those of the old ones."""
+    """Return the new cluster's spec for the template of `haop init`. Its node numbers continue the old cluster's."""
     names = tuple(node.name for node in old.nodes)
     options = replace(options, postgres=old.postgres, engine="patroni", durability=str(old.durability))
     endpoint = _endpoint(old.endpoint) if old.endpoint else None
     if endpoint and not endpoint.service and old.deployment.has_service_network:
         endpoint = replace(endpoint, network=old.name, aliases=(*names, *old.sidecars.keys() & {Pooler.name}))
     if endpoint and not options.first_port:  # the nodes are in the networks of the hosts, as the endpoint's ports are
-        is_free = (
+        free_ports = (
             port
             for port in count(_FIRST_PORT, _PORT_STEP)
             if not any(0 <= each - port < _PORT_STEP for each in endpoint.ports)
         )
-        options = replace(options, first_port=next(is_free) if len(options.hosts) > 1 else None)
+        options = replace(options, first_port=next(free_ports) if len(options.hosts) > 1 else None)
     new = specification(folder, options, "hosts")
     return replace(
         new,
@@ -135,13 +135,13 @@ def _endpoint(old: ProxySpec) -> ProxySpec:
 
 
 def _client_networks(spec: ClusterSpec) -> tuple[str, ...]:
-    """The networks of clients that the old cluster names, unless that is every address."""
+    """Return the client networks that the cluster allows, without a network that covers every address."""
     named = (*(spec.hosts.allow or ()), *(spec.endpoint.allow if spec.endpoint else ()))
     return tuple(dict.fromkeys(network for network in named if ipaddress.ip_network(network).prefixlen))
 
 
-def _carried(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
-    """The tables to copy. `_specification` has the parameters of PostgreSQL already."""
+def _carried_tables(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
+    """Return the tables of `haop.toml` that the new cluster inherits; `_specification` has PostgreSQL's parameters."""
     tables = {
         table: {key: value for key, value in values.items() if f"{table}.{key}" not in _EXCLUDED}
         for table, values in config_file.tables(old).items()
@@ -153,22 +153,29 @@ def _carried(old: Project, new: ClusterSpec) -> dict[str, dict[str, Any]]:
                 tables.get("objectives", {}).pop(key, None)
     for sidecar in old.spec.sidecars.values():
         if isinstance(sidecar, Archive):
-            tables[Archive.name] |= _repository(sidecar, new, is_only_copy=Offsite.name not in old.spec.sidecars)
+            tables[Archive.name] |= _repository_keys(sidecar, new, lacks_offsite=Offsite.name not in old.spec.sidecars)
         elif sidecar.port < _LOWEST_PORT:
             tables.get(sidecar.name, {}).pop("port", None)
     return tables
 
 
-def _repository(archive: Archive, new: ClusterSpec, *, is_only_copy: bool) -> dict[str, str]:
-    """The same path, but never the same folder: after `--back --accept-loss` both clusters use one timeline number."""
-    hosts = dict(zip(("host", "second_host"), new.hosts.machines[: 2 if is_only_copy else 1], strict=False))
+def _repository_keys(archive: Archive, new: ClusterSpec, *, lacks_offsite: bool) -> dict[str, str]:
+    """Return the new cluster's `[backup]` keys for the repository's path and hosts.
+
+    The path stays unless it would be the same folder: after `--back --accept-loss` both clusters use one timeline
+    number.
+    """
+    hosts = dict(zip(("host", "second_host"), new.hosts.machines[: 2 if lacks_offsite else 1], strict=False))
     beside = f"{archive.repository.rstrip('/')}-{new.name}"
     repository = beside if any(map(is_this_machine, hosts.values())) else archive.repository
     return {"repository": repository, **{key: host.name for key, host in hosts.items()}}
 
 
-def _environment(old: Project, new: str) -> str:
-    """The new `.env` with the old values of haop's keys. An application's secrets stay here: each host gets it."""
+def _env_text(old: Project, new: str) -> str:
+    """Return the new `.env` with the old values of haop's keys.
+
+    An application's secrets are left out, because each host gets the file.
+    """
     source = reading.plain(old.text(ENV))
     known = env_file.values(source).keys() - {"CLUSTER_ID"}
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()

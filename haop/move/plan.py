@@ -14,6 +14,8 @@ from haop.unreplicated import unlogged
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
+    """The steps and warnings of a move, and the differences between its two clusters."""
+
     source: Path
     target: Path
     differences: tuple[str, ...] = ()
@@ -22,18 +24,18 @@ class Plan:
 
 
 def of_move(old: Cluster, new: Cluster, folder: Path, reasons: Mapping[str, str]) -> Plan:
-    """`folder` is that of the new cluster, of which a dry run may have only a draft."""
+    """Return the plan of a move. `folder` is the new project folder, of which a dry run may have only a draft."""
     return Plan(
         source=old.project.root,
         target=folder,
         differences=_differences(old, new, reasons),
         warnings=tuple(_warnings(old, new, folder)),
-        steps=tuple(_steps(old, new)),
+        steps=tuple(_remaining_steps(old, new)),
     )
 
 
 def of_abandonment(cluster: Cluster, successor: Cluster | None) -> Plan:
-    """That of `--back --accept-loss`. The successor is None if its folder is gone."""
+    """Return the plan of `haop move --back --accept-loss`. The successor is None if its folder is gone."""
     name, root = cluster.project.spec.name, cluster.project.root
     start = f"start {name} again, without what was written since it moved"
     if not successor:
@@ -64,8 +66,8 @@ def _warnings(old: Cluster, new: Cluster, folder: Path) -> Iterator[str]:
         yield f"{admits}; for others, add to allow under [patroni] there"
 
 
-def _steps(old: Cluster, new: Cluster) -> Iterator[str]:
-    """Those that remain."""
+def _remaining_steps(old: Cluster, new: Cluster) -> Iterator[str]:
+    """Yield a description of each step that the move has yet to run."""
     stage, source, target = stage_of(old.project, new.project), old.project.spec.name, new.project.spec.name
     if stage is Stage.STOPPING:
         yield f"start {source} again: an earlier command was interrupted"

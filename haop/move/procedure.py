@@ -1,6 +1,6 @@
 """`haop move`: replace this cluster by another one that has all of its data; or move back.
 
-The new cluster begins as a copy that keeps replicating. Writes stop only from the clean shutdown of the old primary,
+The new cluster begins as a standby of the old one. Writes stop only from the clean shutdown of the old primary,
 whose last WAL record the new one must have, until the new one is promoted. The old cluster is kept, and cannot start.
 """
 
@@ -37,9 +37,9 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
 
     Args:
         old: the source, which accepts writes until the new one is ready.
-        new: the target: empty, a copy of the source, or the source of an earlier move.
+        new: the target: empty, a standby of the source, or the source of an earlier move.
         progress: reports each step.
-        confirm: called before writes stop; if it refuses, a repeated move continues from the copy.
+        confirm: called before writes stop; if it refuses, a repeated move continues with that standby.
 
     Raises:
         Refused: not confirmed, or one of the clusters cannot take part in a move.
@@ -50,7 +50,7 @@ def move(old: Cluster, new: Cluster, progress: Progress, confirm: Callable[[], N
 
 
 def interruption_message(old: Cluster, new: Cluster) -> str:
-    """The message after Ctrl-C: which cluster accepts writes, and how to complete the move."""
+    """Return the message after Ctrl-C: which cluster accepts writes, and how to complete the move."""
     writable = next((each.project.root for each in (old, new) if each.engine.observe().primary), None)
     state = f"the cluster in {writable} accepts writes" if writable else "writes are stopped"
     return f"{state}; to complete the move, repeat the same command"
@@ -118,7 +118,7 @@ class _Move:
         old, new, progress = self._old, self._new, self._progress
         render.write_stack(new, progress, is_urgent=True)  # a cluster that has moved refuses `haop render`
         apply(new, progress, new.engine.services())
-        _admit(old, new)
+        _admit_standby_cluster(old, new)
         checks.movable_engine(new).follow(progress)
         services.begin_offsite_lineage(old, new)
 
@@ -188,7 +188,7 @@ class _Move:
 
 
 class _Outage(outage.Outage):
-    """Until the departure is recorded nothing is promoted, and the old cluster starts again; then only the new one."""
+    """Ends the outage of a failed move: starts the old cluster or, once its departure is recorded, the new one."""
 
     def __init__(self, old: Cluster, new: Cluster, progress: Progress) -> None:
         super().__init__(old, progress, outage.stopped_routes(old))
@@ -227,7 +227,10 @@ class _Outage(outage.Outage):
 
 
 def _stop_edited_clone(new: Cluster, progress: Progress) -> None:
-    """Apply what the operator has changed since an earlier attempt, while a restart of the nodes costs no client."""
+    """Stop the new cluster's nodes if their configuration was edited since an earlier attempt.
+
+    Their restart applies the edit while it affects no client.
+    """
     if new.project.spec.hosts and render.check(new.project, new.stack()).stale:
         new.runtime.check_programs(new.settings(), progress.step)
         with progress.step(f"stop the copy, whose {CONFIG} has changed"):
@@ -235,8 +238,11 @@ def _stop_edited_clone(new: Cluster, progress: Progress) -> None:
                 new.runtime.stop(node.name)
 
 
-def _admit(old: Cluster, new: Cluster) -> None:
-    """Let the copy connect. Containers reach a host that is this machine from their own network, others through NAT."""
+def _admit_standby_cluster(old: Cluster, new: Cluster) -> None:
+    """Let the new cluster connect to an old cluster over hosts.
+
+    Containers reach a host that is this machine from their own network, and other hosts through NAT.
+    """
     if not isinstance(old.runtime, HostsRuntime) or not (hosts := old.project.spec.hosts):
         return
     addresses = {address for host in hosts.machines for address in ssh.resolved(host.address)}

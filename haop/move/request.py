@@ -1,4 +1,4 @@
-"""`haop move`: between which clusters its options move, and what the operator is told and asked."""
+"""The dialogue of `haop move`: finds the two clusters, shows the plan, asks for confirmation, and runs the move."""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -21,7 +21,7 @@ from haop.system.dialogue import Operator, on_interrupt
 
 
 class Arrived(NamedTuple):
-    """The cluster that takes the writes now."""
+    """The cluster that takes the writes after a move, and its status."""
 
     cluster: Cluster
     assessment: Assessment
@@ -30,12 +30,18 @@ class Arrived(NamedTuple):
 
 
 class Outcome(NamedTuple):
+    """The plan of a move, and its result unless it was a dry run."""
+
     plan: Plan
     arrived: Arrived | None = None  # None after a dry run
 
 
 def source(folder: Path, to: Path | None, *, back: bool) -> Path:
-    """An application's folder stands for the new cluster once its service leads there; the move is the old one's."""
+    """Return the folder in which `haop move` opens its cluster.
+
+    An application's folder stands for the new cluster once its service leads there, but a repeated move or a move back
+    belongs to the old cluster.
+    """
     start, chosen = folder.resolve(), folder
     current = project.find(start)
     if start.is_relative_to(current) or not (back or (to and to.resolve() == current)):
@@ -53,29 +59,29 @@ def source(folder: Path, to: Path | None, *, back: bool) -> Path:
 def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Outcome:
     """Move to the project in `to`; without one, back to this cluster. The caller holds this cluster's lock."""
     where = f"to {to}" if to else f"back to {cluster.project.root}"
-    ask = partial(_confirm, f"Stop writes, and move {where}?", operator)
+    confirm = partial(_confirm, f"Stop writes, and move {where}?", operator)
     if not operator.can_answer:
-        ask()  # before anything is copied
+        confirm()  # before anything is copied
     if not to:
         checks.require_possible(old := _counterpart(cluster), cluster)
-        return _move(old, cluster, cluster, ask, operator, reasons={})
+        return _move(old, cluster, cluster, confirm, operator, reasons={})
     new = successor.create(cluster, to.resolve(), _options(nodes, hosts))
-    _require_count(new, nodes)
+    _require_node_count(new, nodes)
     checks.require_possible(cluster, Cluster.of(new.project))
     new = successor.prepare(cluster, new, operator)
-    return _move(cluster, Cluster.of(new.project), cluster, ask, operator, reasons=new.reasons)
+    return _move(cluster, Cluster.of(new.project), cluster, confirm, operator, reasons=new.reasons)
 
 
 def dry_run(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Outcome:
-    """The checks and the plan of `move`. Changes nothing, and asks nothing."""
+    """Run the checks of a move, and show and return its plan. Changes nothing, and asks nothing."""
     if not to:
         with _locked(old := _counterpart(cluster)):
-            return _examine(old, cluster, cluster.project.root, operator, reasons={})
+            return _check_and_plan(old, cluster, cluster.project.root, operator, reasons={})
     with successor.drafted(cluster, to.resolve(), _options(nodes, hosts)) as draft:
-        _require_count(draft, nodes)
+        _require_node_count(draft, nodes)
         new = Cluster.of(draft.project)
         with _locked(new) if new.project.is_applied else nullcontext():  # else its locks would be new files
-            return _examine(cluster, new, to.resolve(), operator, reasons=draft.reasons)
+            return _check_and_plan(cluster, new, to.resolve(), operator, reasons=draft.reasons)
 
 
 def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool) -> Outcome:
@@ -89,7 +95,7 @@ def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool)
         danger = f"{problem}. If the other cluster runs, or ever starts again, two accept writes."
         if problem and is_dry_run:
             planned = replace(planned, warnings=(f"{danger} The move needs your answer in a terminal.",))
-        _tell(planned, operator)
+        _show_plan(planned, operator)
         if is_dry_run:
             return Outcome(planned)
         if problem:
@@ -104,33 +110,35 @@ def _move(
     old: Cluster,
     new: Cluster,
     locked: Cluster,
-    ask: Callable[[], None],
+    confirm: Callable[[], None],
     operator: Operator,
     *,
     reasons: Mapping[str, str],
 ) -> Outcome:
     """Run the move; the command already holds the lock of the cluster `locked`."""
-    _tell(planned := plan.of_move(old, new, new.project.root, reasons), operator)
+    _show_plan(planned := plan.of_move(old, new, new.project.root, reasons), operator)
     with (
         on_interrupt(operator.caution, lambda: procedure.interruption_message(old, new)),
         _locked(new if locked is old else old),
     ):
-        assessment = procedure.move(old, new, operator, ask)
+        assessment = procedure.move(old, new, operator, confirm)
     for name in services.dropped(old.project.spec, new.project.spec):
         operator.warn(f"{new.project.root} has no {name}", f"add the table that {old.project.root} has, then: haop up")
     return Outcome(planned, Arrived(new, assessment, services.NEW_REPOSITORY_FINDINGS if locked is old else ()))
 
 
-def _examine(old: Cluster, new: Cluster, folder: Path, operator: Operator, *, reasons: Mapping[str, str]) -> Outcome:
+def _check_and_plan(
+    old: Cluster, new: Cluster, folder: Path, operator: Operator, *, reasons: Mapping[str, str]
+) -> Outcome:
     checks.require_possible(old, new)
-    if stage_of(old.project, new.project) is Stage.NOT_BEGUN:  # later the copy would replicate through the tunnel
+    if stage_of(old.project, new.project) is Stage.NOT_BEGUN:  # later the standbys would use the tunnel
         with new.runtime.reverse_tunnel(old.runtime.endpoint(checks.primary_of(old))):
             pass
-    _tell(planned := plan.of_move(old, new, folder, reasons), operator)
+    _show_plan(planned := plan.of_move(old, new, folder, reasons), operator)
     return Outcome(planned)
 
 
-def _tell(planned: Plan, operator: Operator) -> None:
+def _show_plan(planned: Plan, operator: Operator) -> None:
     if planned.differences:
         operator.announce(f"{planned.target} differs from {planned.source}:")
         operator.tell(planned.differences)
@@ -146,7 +154,7 @@ def _options(nodes: int | None, hosts: Sequence[str]) -> InitOptions:
     return InitOptions(nodes=nodes or 3, hosts=tuple(hosts))
 
 
-def _require_count(new: successor.Successor, nodes: int | None) -> None:
+def _require_node_count(new: successor.Successor, nodes: int | None) -> None:
     if nodes and nodes != (count := len(new.project.spec.nodes)):
         raise Refused(f"{new.project.root} has {count} nodes, not {nodes}", hint="omit --nodes, or edit its haop.toml")
 
@@ -160,7 +168,7 @@ def _confirm(question: str, operator: Operator) -> None:
 
 
 def _counterpart(cluster: Cluster) -> Cluster:
-    """The successor of this cluster, or the source cluster that this one is a copy of."""
+    """Return the other cluster of a move: this cluster's successor, or the source from which it replicates."""
     departure, arrival = moved.departure(cluster.project), moved.arrival(cluster.project)
     if not (departure or arrival):
         hint = "run it in the folder of the cluster to return to" if cluster.project.spec.hosts else only_up()

@@ -1,4 +1,4 @@
-"""Backups, the offsite copy, alerts and the pooler during a move: only the cluster that accepts writes runs them."""
+"""Backups, offsite backups, alerts and the pooler during a move: only the cluster that accepts writes runs them."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
@@ -37,13 +37,15 @@ def prepare(new: Cluster, progress: Progress) -> dict[str, str]:
     if not sidecars:
         return {}
     # First: what keeps the nodes from running is no reason to give up a sidecar.
-    _provide(new, {name: each for name, each in services.items() if each.kind is Kind.NODE}, "the nodes", progress)
+    _prepare_hosts(
+        new, {name: each for name, each in services.items() if each.kind is Kind.NODE}, "the nodes", progress
+    )
     tables = {name: sidecar.table or sidecar.name for name, sidecar in sidecars.items()}
     tables |= dict.fromkeys(notifiers(new.project.spec), service_name(new.project.spec) or "")
     for table in dict.fromkeys(tables.values()):
-        own = {name: services[name] for name in sidecars if tables[name] == table}
+        table_services = {name: services[name] for name in sidecars if tables[name] == table}
         try:
-            _provide(new, own, f"[{table}]", progress)
+            _prepare_hosts(new, table_services, f"[{table}]", progress)
         except HostUnreachable:
             raise
         except HaopError as error:
@@ -53,7 +55,7 @@ def prepare(new: Cluster, progress: Progress) -> dict[str, str]:
     return failed
 
 
-def _provide(cluster: Cluster, services: Mapping[str, Service], purpose: str, progress: Progress) -> None:
+def _prepare_hosts(cluster: Cluster, services: Mapping[str, Service], purpose: str, progress: Progress) -> None:
     runtime, spec = cluster.runtime, cluster.project.spec
     assert isinstance(runtime, HostsRuntime)
     with progress.step(f"prepare the hosts for {purpose}") as report:
@@ -67,7 +69,7 @@ def _provide(cluster: Cluster, services: Mapping[str, Service], purpose: str, pr
 
 
 def occupied_repository(new: Cluster) -> str | None:
-    """The path of the new cluster's repository, if that folder has files already."""
+    """Return the path of the new cluster's repository, if that folder has files already."""
     image = node_image(new.project.spec)
     for name, archive in archives(new.project.spec.sidecars).items():
         if helpers.ensure_folder(new.runtime.containers(name), image, archive.repository) - {"lost+found"}:
@@ -76,7 +78,7 @@ def occupied_repository(new: Cluster) -> str | None:
 
 
 def dropped(old: ClusterSpec, new: ClusterSpec) -> list[str]:
-    """The protection that only the old cluster has."""
+    """Return which of backups, offsite backups and alerts only the old cluster has."""
     before, after = (
         {
             "backups": Archive.name in spec.sidecars,
@@ -89,9 +91,9 @@ def dropped(old: ClusterSpec, new: ClusterSpec) -> list[str]:
 
 
 def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
-    """What changes for backups and alerts although their keys stay the same."""
+    """Yield a sentence for each change to backups, routes and alerts that the configuration's keys do not show."""
     spec, secrets = new.project.spec, new.secrets.values
-    before, after = _repository(old.project.spec), _repository(spec)
+    before, after = _repository_location(old.project.spec), _repository_location(spec)
     if before and after and before != after:
         yield f"[backup]: new backups go to {after}; the earlier ones stay in {before}"
     if old.project.spec.application.hosts_endpoint and spec.endpoint:
@@ -118,8 +120,8 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
         yield f"{HEARTBEAT}: no heartbeat is sent; over several hosts it needs [notify] or [monitoring]"
 
 
-def _repository(spec: ClusterSpec) -> str | None:
-    """The folder of the backups, and its machine."""
+def _repository_location(spec: ClusterSpec) -> str | None:
+    """Describe the folder and the machines of the cluster's backups; return None without backups."""
     if not isinstance(archive := spec.sidecars.get(Archive.name), Archive):
         return None
     host = spec.hosts.host(spec.host_of(Archive.name)) if spec.hosts else None
@@ -128,19 +130,22 @@ def _repository(spec: ClusterSpec) -> str | None:
 
 
 def begin_offsite_lineage(old: Cluster, new: Cluster) -> None:
-    """Let the new cluster upload to a new line of the store, so that a restore takes the old cluster's as ended."""
+    """Begin a new lineage of offsite backups for the new cluster, so that a restore treats the old lineage as ended."""
     both_upload = all(Offsite.name in each.project.spec.sidecars for each in (old, new))
-    if both_upload and _repository(old.project.spec) != _repository(new.project.spec):
+    if both_upload and _repository_location(old.project.spec) != _repository_location(new.project.spec):
         post_restore.begin_offsite_lineage(new)
 
 
 def left_behind(project: Project) -> list[str]:
-    """The services that keep running in the project of a cluster that has moved."""
+    """Return the services that keep running in the project of a cluster that has moved."""
     return sorted(_STAYING & project.spec.sidecars.keys()) if moved.departure(project) else []
 
 
 def stop(cluster: Cluster) -> None:
-    """Free the store and the ports for the other cluster. Redis and the application keep running."""
+    """Stop the cluster's sidecars and tunnels, to free the offsite store and the ports for the other cluster.
+
+    Redis and the application keep running.
+    """
     spec = cluster.project.spec
     network.remove(cluster)
     sidecars = [

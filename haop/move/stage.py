@@ -6,7 +6,10 @@ from haop.project import Project, intent, moved
 
 
 class Stage(Enum):
-    """In their order. Each begins with one durable write, so a move that is killed is at exactly one of them."""
+    """The stages of a move, in their order.
+
+    Each begins with one durable write, so a move that is killed is at exactly one of them.
+    """
 
     NOT_BEGUN = auto()
     COPYING = auto()  # the new cluster has an arrival; the old one takes the writes
@@ -15,7 +18,9 @@ class Stage(Enum):
 
 
 def stage_of(old: Project, new: Project) -> Stage:
-    """The latest record decides: those of earlier stages are removed only afterwards.
+    """Return the stage that the move between two projects has reached.
+
+    The latest record decides: those of earlier stages are removed only afterwards.
 
     Raises:
         Damaged: a record cannot be read.

@@ -28,13 +28,15 @@ _CA_FILES = ("ca.key", "ca.crt")
 
 @dataclass(frozen=True, slots=True)
 class Successor:
+    """The new cluster's project, and the reasons why its configuration differs from the old cluster's."""
+
     project: Project
     is_pristine: bool  # its haop.toml is as haop has written it, so haop may still change it
     reasons: Mapping[str, str]  # why a key or a table differs from the old cluster's
 
 
 def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
-    """The project of the new cluster; created if it is missing, with the old one's settings, passwords and CA.
+    """Return the new cluster's project; create a missing one with the old cluster's settings, passwords and CA.
 
     Applications keep their password, and trust the new servers.
 
@@ -43,7 +45,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     """
     if not (old.project.authority / "ca.key").exists() and old.runtime.tls:
         applied.restore(old.project.root, old.runtime.applied_files(), only=applied.TLS)
-    new = _open(old, folder, options, written_to=folder)
+    new = _load_or_write(old, folder, options, written_to=folder)
     state_file.make_folder(tls := new.project.tls)
     for name in _CA_FILES:
         if not (tls / name).exists():
@@ -53,12 +55,12 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
 
 @contextmanager
 def drafted(old: Cluster, folder: Path, options: InitOptions) -> Iterator[Successor]:
-    """As `create`, but a missing project exists only during the block, in a temporary folder."""
+    """Yield the new cluster's project for a dry run; a missing project is written to a temporary folder."""
     with tempfile.TemporaryDirectory(prefix="haop-move-") as draft:
-        yield _open(old, folder, options, written_to=Path(draft))
+        yield _load_or_write(old, folder, options, written_to=Path(draft))
 
 
-def _open(old: Cluster, folder: Path, options: InitOptions, *, written_to: Path) -> Successor:
+def _load_or_write(old: Cluster, folder: Path, options: InitOptions, *, written_to: Path) -> Successor:
     if folder == old.project.root:
         raise Refused("that is this cluster", hint="name another folder")
     if old.project.spec.application.service and folder == old.project.root.parent:
@@ -109,17 +111,17 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
             raise Refused(f"[{table}] cannot run on the hosts: {reason}", hint=hint)
         return new
     may_choose = Archive.name not in failed and not moved.arrival(new.project)
-    if may_choose and (taken := services.occupied_repository(cluster)):
-        unique = f"{taken.rstrip('/')}-{cluster.secrets.cluster_id[:8]}"
+    if may_choose and (occupied := services.occupied_repository(cluster)):
+        unique = f"{occupied.rstrip('/')}-{cluster.secrets.cluster_id[:8]}"
         edit = partial(toml_text.with_key, table=Archive.name, key="repository", value=unique)
-        return prepare(old, replace(new, project=_saved(new.project, edit)), progress)
-    project = _saved(new.project, lambda text: reduce(toml_text.without_table, failed, text))
+        return prepare(old, replace(new, project=_save_config_edit(new.project, edit)), progress)
+    project = _save_config_edit(new.project, lambda text: reduce(toml_text.without_table, failed, text))
     reasons = {table: f"commented out, because it cannot run on the hosts: {why}" for table, why in failed.items()}
     return replace(new, project=project, reasons={**new.reasons, **reasons})
 
 
-def _saved(project: Project, change: Callable[[str], str]) -> Project:
-    """The operator reads the file before the move."""
+def _save_config_edit(project: Project, change: Callable[[str], str]) -> Project:
+    """Write a change to `haop.toml` at once, so that the operator can read it before the move; return the project."""
     project = loading.edited(project, Edit(CONFIG, change))
     config_file.save_edits(project)
     return project
