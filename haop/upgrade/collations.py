@@ -1,4 +1,4 @@
-"""The indexes that other programs would sort differently, and their rebuild."""
+"""Finds and rebuilds the indexes that the new PostgreSQL binaries would sort differently."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -19,7 +19,7 @@ _REFRESH = "UPDATE pg_collation SET collversion = pg_collation_actual_version(oi
 
 
 def uses(cluster: Cluster, node: str, names: Sequence[str]) -> list[Collation]:
-    """The collations that these databases use."""
+    """Return the collations that these databases use."""
     found = []
     for name in names:
         login = replace(cluster.accounts.admin, database=name)
@@ -30,7 +30,7 @@ def uses(cluster: Cluster, node: str, names: Sequence[str]) -> list[Collation]:
 
 
 def indexes(changed: Sequence[Collation]) -> list[str]:
-    """The indexes of one database's collations, each once."""
+    """Return the indexes of one database's collations, each once."""
     return [*dict.fromkeys(index for use in changed for index in use.indexes)]
 
 

@@ -22,7 +22,7 @@ def current(spec: ClusterSpec) -> Programs:
 
 
 def needs_folder(opened: Project, *, is_ending: bool) -> bool:
-    """Whether `haop upgrade` applies the folder. `is_ending` stands for --back and --finish."""
+    """Return whether `haop upgrade` applies the desired configuration. `is_ending` means --back or --finish."""
     begun = records.read(opened)
     if begun and begun.is_switching:  # the other version may need a correction, and `haop up` is refused
         return True
@@ -35,7 +35,7 @@ def needs_folder(opened: Project, *, is_ending: bool) -> bool:
 
 
 def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | None) -> Programs:
-    """The programs of the new version: those that the operator names, or the same kind as before.
+    """Return the programs of the new version: those that the operator names, or the same kind as before.
 
     Raises:
         Refused: the version is not newer or not supported, or haop cannot tell its image.
@@ -70,7 +70,7 @@ def _programs_folder(text: str, version: int) -> str:
 
 
 def cluster_with(project: Project, programs: Programs) -> Cluster:
-    """The cluster as it is with these programs; `haop.toml` changes only when it is applied.
+    """Return the cluster as it is with these programs; `haop.toml` changes only when it is applied.
 
     Raises:
         Refused: `haop.toml` cannot be edited, or would not be valid.
@@ -83,7 +83,7 @@ def cluster_with(project: Project, programs: Programs) -> Cluster:
 
 
 def edited(text: str, programs: Programs) -> str:
-    """The text of a `haop.toml` with these programs. Pure.
+    """Return the text of a `haop.toml` with these programs. Pure.
 
     Raises:
         Refused: the text cannot be edited.

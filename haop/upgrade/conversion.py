@@ -47,11 +47,14 @@ class Conversion:
         return Offer.parse(self.source, values(lines, "answer")[-1])
 
     def clone(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[RunningJob]:
-        """Says "following" if it is final; then "cloned"."""
+        """Return the job that clones the primary. It reports "following" if it is `final`, and then "cloned"."""
         return self._started(self.old, "clone", say, final=final)
 
     def convert(self, say: Callable[[str], None], *, final: bool) -> AbstractContextManager[RunningJob]:
-        """Says "waiting"; then, after the clone's "cloned", "converted". A dump says "restored" before."""
+        """Return the job that converts the clone to the new version.
+
+        It reports "waiting" and, after the clone's "cloned", "converted". A dump reports "restored" before that.
+        """
         return self._started(self.new, "convert", say, final=final)
 
     def discard(self) -> None:
@@ -88,5 +91,5 @@ class Conversion:
 
 
 def _quoted(value: str, quote: str = "''") -> str:
-    """A value of `postgresql.conf`; with another escape of the quote, of a connection string."""
+    """Quote a value for `postgresql.conf` or, with another escape as `quote`, for a connection string."""
     return "'" + value.replace("\\", "\\\\").replace("'", quote).replace("\n", "\\n") + "'"

@@ -56,7 +56,7 @@ class Source:
     unlogged: Sequence[str]  # tables and sequences, each with its database
 
     def initdb_options(self, ctype: str | None) -> tuple[str, ...]:
-        """With `ctype`, the new cluster has that LC_CTYPE in place of C."""
+        """Return initdb's options for a cluster like this one. With UTF8, `ctype` replaces an LC_CTYPE of C."""
         is_ascii = self.ctype in {"C", "POSIX"} and self.encoding == "UTF8"
         provider = _PROVIDERS.get(self.provider)
         return (
@@ -91,7 +91,7 @@ class Offer:
         return cls(found["extensions"], changed, tuple(found["build"]))
 
     def missing(self, source: Source) -> str:
-        """The extensions and collations that it lacks, with the databases that use them; "" if it has all."""
+        """Describe the extensions and collations that the new binaries lack, with their databases; "" if none."""
         lacking = [
             *(
                 f"the extension {name} of the database {', '.join(users)}"
@@ -108,7 +108,7 @@ class Offer:
 
 
 def examine(cluster: Cluster) -> Source:
-    """Ask the primary, in every database."""
+    """Return the facts about the primary that an upgrade needs, such as each database's extensions and collations."""
     extensions: dict[tuple[str, str], list[str]] = {}
     collations: list[Collation] = []
     unlogged: list[str] = []

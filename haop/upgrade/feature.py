@@ -1,4 +1,4 @@
-"""The upgrade's part of the last steps after the data were replaced: extensions and statistics."""
+"""The upgrade's post-restore tasks: updates extensions and the planner's statistics."""
 
 from collections.abc import Iterator
 

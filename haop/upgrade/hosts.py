@@ -25,7 +25,7 @@ def all_answering(cluster: Cluster) -> Iterator[None]:
 
 
 def source(cluster: Cluster, primary: str, name: str) -> Containers:
-    """The machine whose image of that name all hosts get.
+    """Return the Docker engine from which all hosts get the image of this name.
 
     That is a node's host that has it from a registry; else this machine, or a node's host, that has it. The primary's
     host comes first, and pulls an image that nobody has.

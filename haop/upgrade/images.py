@@ -59,7 +59,7 @@ def newest(
 
 
 def successor(containers: "Containers", pinned: str, progress: Progress, platform: str | None = None) -> Image:
-    """For a name with a digest: the image that its tag has in the registry, named with both."""
+    """Return the registry's current image for the tag of a pinned image, named with tag and digest."""
     from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
     from haop.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
 
@@ -70,7 +70,10 @@ def successor(containers: "Containers", pinned: str, progress: Progress, platfor
     digests = []
 
     def pin(image: str) -> None:
-        """While it has the tag: with the containerd store an image without a name cannot be found by its digest."""
+        """Pull the image by its digest, and note that digest, while the image still has the tag.
+
+        With the containerd store, an image without a name cannot be found by its digest.
+        """
         if digest := published_digest(containers.client, tag, image, containers.address):
             pull(f"{tag}@{digest}", containers.address, lambda _: None, platform)
             digests.append(digest)

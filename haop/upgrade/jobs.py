@@ -40,7 +40,7 @@ def started(
     environment: Mapping[str, str] | None = None,
     say: Callable[[str], None] = lambda _: None,
 ) -> Iterator[RunningJob]:
-    """A step with the programs of that cluster. It begins with the first `until`, and ends with the context."""
+    """Yield a job that runs an upgrade step with the cluster's binaries, from the first `until` to the block's end."""
     job = Job(
         name=f"upgrade-{arguments[0]}-{node}",
         script=rendering.script("upgrade.sh", cluster.project.spec),

@@ -171,7 +171,7 @@ def _switch(conversion: Conversion, begun: UpgradeRecord, progress: Progress) ->
 
 
 def _exclude_others(cluster: Cluster, progress: Progress) -> None:
-    """Other operators' machines do not have the record."""
+    """Tell the engine that an upgrade has begun, because other operators' machines lack the upgrade record."""
     if isinstance(cluster.engine, Upgradable):
         cluster.engine.begin_upgrade(progress)
 
@@ -224,7 +224,7 @@ def _start_primary(cluster: Cluster, begun: UpgradeRecord, progress: Progress) -
 
 
 def _complete(new: Cluster, begun: UpgradeRecord, progress: Progress) -> Result:
-    """Everything after the new primary's start. Only the standbys and the guard must succeed."""
+    """Run the steps that follow the new primary's start. Only the standbys and the guard must succeed."""
     replacement.begin(new.project, "upgrade", is_other_cluster=True, statistics=True)
     if begun.phase is Phase.STARTING:
         with tolerated("a way back cannot count the writes that it loses"):
@@ -239,7 +239,7 @@ def _complete(new: Cluster, begun: UpgradeRecord, progress: Progress) -> Result:
 
 
 def complete(cluster: Cluster, progress: Progress) -> Result:
-    """The last steps, on the data of either version."""
+    """Start the whole cluster as `haop up` does, on the data of either version, and return the result."""
     assessment = up.up(cluster, progress)
     warnings = [*assessment.warnings]
     if pending := cluster.engine.pending():
@@ -248,7 +248,7 @@ def complete(cluster: Cluster, progress: Progress) -> Result:
 
 
 def loss(cluster: Cluster, begun: UpgradeRecord) -> str | None:
-    """The writes that a return to the old version would lose; None if the new version has never run."""
+    """Describe the writes that a return to the old version would lose; None if the new version has never run."""
     if not begun.started_at:
         return None
     since = f"every write since {local_time(datetime.fromisoformat(begun.started_at))}"

@@ -84,7 +84,7 @@ class Plan:
         ]
 
     def document(self) -> dict[str, object] | None:
-        """For `--json`."""
+        """Return the plan as `--json` prints it; None if there is nothing to do."""
         changes = [
             {"database": use.database, "locale": use.locale, "from": use.recorded, "to": there}
             | {"indexes": [*use.indexes]}
@@ -242,7 +242,7 @@ def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, 
 
 
 def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer:
-    """Ask an empty, temporary cluster of the new programs. Refuses those that lack something."""
+    """Return the extensions and collations of the new binaries, from a temporary cluster; refuse if any are missing."""
     if old.runtime.tls != new.runtime.tls:
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         raise Refused(f"the new programs have {which}", hint="name a build like the old one: --bindir")
@@ -263,7 +263,10 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
 
 
 def _build(cluster: Cluster, node: str, new: Build, base: base_image.ImageHistory | None) -> Build:
-    """What a node runs. `base` is the lineage of the image of `new`, whose ID may be another on the node's host."""
+    """Return the PostgreSQL build that a node runs.
+
+    `base` is the history of the image of `new`, whose ID may be another on the node's host.
+    """
     container = cluster.runtime.containers(node).inspect(node) if cluster.deployment.in_containers else None
     image = container["Image"] if container else None
     if image and base:

@@ -66,25 +66,25 @@ class UpgradeRecord:
         return self.before.postgres == self.after.postgres
 
     def data(self, *, new: bool) -> str:
-        """The data of one side, for a message."""
+        """Name the data from before or after the upgrade, for a message."""
         if self.is_same_version:
             return "the restored data" if new else "the data from before the dump"
         return f"the data of PostgreSQL {(self.after if new else self.before).postgres}"
 
     def folder(self, *, new: bool) -> str:
-        """Where a node sets the data of one side aside; see `templates/upgrade/data.sh`."""
+        """Return the folder in which a node sets the old or new data aside; see `templates/upgrade/data.sh`."""
         side = self.after if new else self.before
         if new and self.is_same_version:
             return f"postgres-{side.postgres}-restored"
         return f"postgres-{side.postgres}"
 
     def side(self, *, new: bool) -> dict[str, str]:
-        """The variables with which a step recognises the data of one side."""
+        """Return the variables by which a step tells old data from new data of the same version."""
         return {"HAOP_IS_NOT" if new else "HAOP_IS": self.identifier} if self.is_same_version else {}
 
     @property
     def unused_data(self) -> str:
-        """Those that are set aside."""
+        """The data that are set aside, named for a message."""
         return self.data(new=self.has_returned)
 
     @property
@@ -138,7 +138,7 @@ MINOR_UPGRADE = Record(
 
 
 def read(project: Project) -> UpgradeRecord | None:
-    """The upgrade that is not finished; None if there is none. Raises `Damaged`."""
+    """Return the upgrade that is not finished; None if there is none. Raises `Damaged`."""
     return MAJOR_UPGRADE.read(project)
 
 
@@ -154,7 +154,7 @@ def clear(project: Project) -> None:
 
 
 def read_minor(project: Project) -> set[tuple[str, int]] | None:
-    """The database and OID of each collation that an unfinished minor upgrade has left; None if there is no upgrade."""
+    """Return the database and OID of each collation that an unfinished minor upgrade has left; None without one."""
     found = MINOR_UPGRADE.read(project)
     return None if found is None else {*found.collations}
 
@@ -164,7 +164,7 @@ def write_minor(project: Project, collations: set[tuple[str, int]] | None) -> No
 
 
 def for_follower(project: Project) -> list[str]:
-    """The line of a plan about the second machine, if there is one."""
+    """Return the plan's line on what the upgrade means for the follower; no line without a follower."""
     follower = pairing.follower_of(project.records)
     return (
         [f"the follower {follower} keeps the present data, and gets no commits until haop follow there"]

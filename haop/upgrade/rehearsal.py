@@ -79,7 +79,7 @@ class Plan:
         yield from self.warnings
 
     def document(self) -> dict[str, object]:
-        """For `--json`."""
+        """Return the plan as `--json` prints it."""
         return {
             "to": self.conversion.new.project.spec.postgres,
             "method": "dump" if self.conversion.target.by_dump else "link",
@@ -149,10 +149,10 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
 
 
 def renewed(conversion: Conversion, progress: Progress) -> Conversion:
-    """The conversion for the cluster as it is now: the guard has been active since the rehearsal began.
+    """Return the conversion with the current primary and indexes; the guard may have acted since the rehearsal.
 
     Raises:
-        Refused: it is not whole.
+        Refused: a node does not stream, or a command was interrupted.
     """
     old = conversion.old
     if guard_hold.will_act(old.project):
@@ -184,7 +184,7 @@ def _remedy(conversion: Conversion, error: StepFailed) -> str:
 
 
 def whole_primary(cluster: Cluster) -> str:
-    """The primary, if every other node streams from it.
+    """Return the primary's name, after checking that every other node streams from it.
 
     Raises:
         NoPrimary: there is none.
@@ -203,7 +203,7 @@ def whole_primary(cluster: Cluster) -> str:
 
 
 def _timed(conversion: Conversion, progress: Progress) -> tuple[float, float, list[str]]:
-    """The seconds of the clone, those of its conversion, and what has other values after a dump."""
+    """Rehearse the clone and its conversion; return the seconds of each, and the values that a dump changes."""
     begun = SYSTEM_CLOCK.monotonic()
     with progress.step("rehearse the upgrade on a clone") as say, conversion.clone(say, final=False) as clone:
         clone.until("cloned")
@@ -241,7 +241,10 @@ def _require_convertible(old: Cluster, new: Cluster, source: Source, target: Tar
 
 
 def _require_disk(conversion: Conversion) -> int:
-    """Each node gets a copy beside its old data; a dump is restored beside the clone. Returns the bytes of all."""
+    """Refuse an upgrade that does not fit on the disks, and return the bytes that it needs in total.
+
+    Each node gets a clone beside its old data; a dump is restored beside the clone.
+    """
     cluster, total = conversion.old, 0
     copy = int(conversion.source.bytes * _HEADROOM) + _WAL_BYTES
     disks = {node.name: cluster.runtime.disk(node.name) for node in cluster.project.spec.nodes}

@@ -98,7 +98,7 @@ def _major(
 
 
 def state_after_interruption(before: Cluster) -> str:
-    """The message for an operator who pressed Ctrl-C."""
+    """Return the message for an operator who pressed Ctrl-C."""
     project = load(before.project.root)
     if (begun := records.read(project)) and not begun.is_settled:
         return f"{begun.summary} is not complete; {begun.remedy}"

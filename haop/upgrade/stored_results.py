@@ -41,7 +41,7 @@ class Dependent:
 
     @property
     def remedy(self) -> str:
-        """For anything but an index."""
+        """The advice for bringing a stale object up to date, unless it is an index."""
         return {
             "generated column": f"UPDATE {self.table} SET {self.source} = {self.source}",  # noqa: S608 - only shown
             "materialised view": f"REFRESH MATERIALIZED VIEW {self.name}",
@@ -50,7 +50,7 @@ class Dependent:
 
 
 def dependents(cluster: Cluster, version: int, *, has_other_ctype: bool = False) -> list[Dependent]:
-    """What an upgrade of the primary to that version would leave with stale contents; each once."""
+    """Return the indexes and other objects whose stored values an upgrade to this version would leave stale."""
     old = cluster.project.spec.postgres
     changes = [change for major, each in VERSIONS.items() if old < major <= version for change in each.changes]
     changes += [TEXT_SEARCH] if has_other_ctype else []
@@ -77,7 +77,7 @@ def _in_database(
 
 
 def computed_again(cluster: Cluster) -> list[str]:
-    """What the restore of a dump computes, besides indexes."""
+    """Return the objects, other than indexes, whose values the restore of a dump computes again."""
     return [
         f"{title} of the database {database}"
         for database, link in sessions.each_database(cluster)
@@ -86,7 +86,7 @@ def computed_again(cluster: Cluster) -> list[str]:
 
 
 def stale(cluster: Cluster) -> dict[str, str | Gap]:
-    """The indexes and columns for text search that miss a sampled row, each with its remedy; or why it is unknown.
+    """Return the text search indexes and columns that miss a sampled row, each with its remedy, or with a `Gap`.
 
     The samples run the functions of the tables' owners, so they run as the role that can only read.
     """
