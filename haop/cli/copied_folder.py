@@ -41,47 +41,58 @@ _USE_THE_NODES = {*_START_NODES, "down", "dsn", "psql"}
 
 
 def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> Path | None:
-    """Returns the cluster's own folder, if the command needs to know it.
+    """Refuse a destructive command in a copied folder.
+
+    Returns the cluster's project folder, if the command needs to know it.
 
     Raises:
-        Refused: the command would destroy something of a cluster whose own folder is elsewhere.
+        Refused: the command would destroy something of a cluster whose project folder is elsewhere.
     """
     project, destroys = cluster.project, _destroys(command, parameters)
     if not (destroys or command in _ERASE_ORIGINS | _START_NODES):
         return None
     try:
-        own = project_folder.find(project, _origins(cluster))
+        original_folder = project_folder.find(project, _origins(cluster))
     except Damaged:
         if destroys or parameters.get("prune"):
             raise
         return None  # it must not prevent a start or a failover
-    if own and own != project.root and (destroys or _start_destroys(cluster, own, command, parameters)):
+    if (
+        original_folder
+        and original_folder != project.root
+        and (destroys or _start_destroys(cluster, original_folder, command, parameters))
+    ):
         raise Refused(
-            f"this folder is a copy of {own}: the command would delete or replace that cluster's data or backups",
-            hint=f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
+            f"this folder is a copy of {original_folder}: "
+            "the command would delete or replace that cluster's data or backups",
+            hint=f"for a cluster with data of its own: cd {quote(str(original_folder))}, then: haop copy FOLDER. "
             "Only if this folder is the original's next release, and may delete its data: haop join --take-over",
         )
-    return own
+    return original_folder
 
 
 def warn_of_copy(project: Project, command: str) -> None:
-    """Say that a command which is allowed in a copy acts on the original: the operator may take it for staging."""
+    """Warn that a command in a copied folder acts on the original cluster: the operator may take it for staging."""
     if command not in _USE_THE_NODES:
         return
     with suppress(BadConfiguration, Damaged, OSError):
-        if (own := project_folder.find(project)) and own != project.root and _leads_to(own, project):
+        if (
+            (original_folder := project_folder.find(project))
+            and original_folder != project.root
+            and _shares_nodes_or_ports(original_folder, project)
+        ):
             Terminal().warn(
-                f"this folder is a copy of {own}, so haop {command} uses that cluster and its data",
-                f"for a cluster with data of its own: cd {quote(str(own))}, then: haop copy FOLDER. "
+                f"this folder is a copy of {original_folder}, so haop {command} uses that cluster and its data",
+                f"for a cluster with data of its own: cd {quote(str(original_folder))}, then: haop copy FOLDER. "
                 "If this folder is the original's next release: haop join --take-over",
             )
 
 
-def _leads_to(own: Path, project: Project) -> bool:
-    """Whether the project has the nodes or the ports of that folder; a copy may share only the backups."""
-    if project_folder.has_same_nodes(project, own):
+def _shares_nodes_or_ports(original_folder: Path, project: Project) -> bool:
+    """Return whether the project has the original's nodes or ports; a copied folder may share only the backups."""
+    if project_folder.has_same_nodes(project, original_folder):
         return True
-    original = peek(own)
+    original = peek(original_folder)
     return bool(original and {node.port for node in original.spec.nodes} & {node.port for node in project.spec.nodes})
 
 
@@ -93,38 +104,49 @@ def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
     return not DESTRUCTIVE[command] or any(parameters[name] for name in DESTRUCTIVE[command])
 
 
-def _start_destroys(cluster: Cluster, own: Path, command: str, parameters: Mapping[str, Any]) -> bool:
-    """Whether it would start a second cluster on the original's files, remove a node, or let backups expire."""
+def _start_destroys(cluster: Cluster, original_folder: Path, command: str, parameters: Mapping[str, Any]) -> bool:
+    """Return whether the command would run a second cluster on the original's files, drop a node, or expire backups."""
     project = cluster.project
-    if command in _START_NODES and not (project.spec.hosts or project_folder.has_same_nodes(project, own)):
+    if command in _START_NODES and not (project.spec.hosts or project_folder.has_same_nodes(project, original_folder)):
         return True
     if parameters.get("prune") and cluster.runtime.orphans():
         return True
     if command not in _APPLY:
         return False
-    return _harms_hosts(project, own) if project.spec.hosts else _shortens_retention(project, peek(own))
+    return (
+        _harms_hosts(project, original_folder)
+        if project.spec.hosts
+        else _shortens_retention(project, peek(original_folder))
+    )
 
 
-def _harms_hosts(project: Project, own: Path) -> bool:
-    """Over hosts a copy has records of its own, which get old. And other hosts in it would move the original there."""
+def _harms_hosts(project: Project, original_folder: Path) -> bool:
+    """Return whether applying a copied folder would harm the original cluster over hosts.
+
+    A copied folder has its own records, which become outdated. Other hosts in it would move the original there, and a
+    shorter retention would expire backups.
+    """
     from haop.project import shared_configuration
 
-    copied, original = peek(project.root), peek(own)
+    copied, original = peek(project.root), peek(original_folder)
     if not (copied and original):
         return False
     if replacement.pending(project) not in (None, replacement.pending(original)):
         return True
     running = load(project.root) if shared_configuration.read(project) else max(original, copied, key=_applied_at)
-    return not _places(running) <= _places(project) or _shortens_retention(project, running)
+    return not _node_addresses(running) <= _node_addresses(project) or _shortens_retention(project, running)
 
 
 def _applied_at(project: Project) -> float:
-    """By its events: a plain `cp` renews the times of files."""
+    """Return the Unix time at which the project's configuration was last applied; 0 if never.
+
+    The time comes from the events, because a plain `cp` renews the times of files.
+    """
     done = (event for event in project.newest_events() if event.outcome == "done")
     return next((event.at.timestamp() for event in done if event.action.partition(" ")[0] in {*_APPLY, "upgrade"}), 0)
 
 
-def _places(project: Project) -> set[tuple[str, str, int]]:
+def _node_addresses(project: Project) -> set[tuple[str, str, int]]:
     spec = project.spec
     return {(node.name, spec.hosts.host(spec.host_of(node.name)).address, node.port) for node in spec.nodes}
 

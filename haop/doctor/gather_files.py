@@ -25,42 +25,42 @@ _WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Om
 
 
 def examine(project: Project) -> tuple[str, ...] | Gap:
-    """The names of the mounts, or of their excluded parts, that no other machine has."""
+    """Return the names of the mounts and excluded paths that no other machine has; a `Gap` if they are unknown."""
     try:
-        if not (lines := override_of(project)):
+        if not (override := override_of(project)):
             return Gap("haop does not know the application", applies=False)
-        link, copied = link_of(project.spec), synced_mounts.active(project)
-        if project.spec.follows and not copied:
+        link, synced = link_of(project.spec), synced_mounts.active(project)
+        if project.spec.follows and not synced:
             return Gap("only the source knows the application's mounts", applies=False)
         exclude = (*link.exclude, *coverage.their_exclude(project)) if link else ()
-        return uncopied(*_mounts(project, lines), copied, exclude)
+        return uncopied(*_mounts(project, override), synced, exclude)
     except (HaopError, OSError, UnicodeError) as problem:
         return Gap(str(problem))
 
 
 def uncopied(
-    found: Sequence[DataMount], omitted: Mapping[str, str], copied: SyncedMounts | None, exclude: Sequence[str]
+    found: Sequence[DataMount], omitted: Mapping[str, str], synced: SyncedMounts | None, exclude: Sequence[str]
 ) -> tuple[str, ...]:
-    """Pure."""
+    """Return the names of the mounts and excluded paths with application files that file sync does not cover. Pure."""
     names = []
-    for place in (each for each in found if any(each.services)):  # the Compose folder is a place even if not mounted
-        name = place.mount.name
-        if copied and copied.includes(place.location) and not is_excluded(name, exclude):
+    for data_mount in (each for each in found if any(each.services)):  # the Compose folder is listed even if unmounted
+        name = data_mount.mount.name
+        if synced and synced.includes(data_mount.location) and not is_excluded(name, exclude):
             names += [f"{name}/{pattern}" for pattern in excluded_in(name, exclude)]
         else:
             names.append(name)
     return tuple(dict.fromkeys([*names, *(name for name, why in omitted.items() if why in _WITH_FILES)]))
 
 
-def _mounts(project: Project, lines: Override) -> tuple[Sequence[DataMount], Mapping[str, str]]:
+def _mounts(project: Project, override: Override) -> tuple[Sequence[DataMount], Mapping[str, str]]:
     # After a move to hosts, the record of the adoption and its volume belong to the old cluster.
     adoption = AdoptionRecord.read(project.root)
     volume = adoption.taken.volume if adoption else None
     repositories = [each.repository for each in archives(project.whole.spec.sidecars).values()]
-    stack, site = without_override.declarations(lines), Site.of(lines.project)
+    declared, site = without_override.declarations(override), Site.of(override.project)
     containers = data_mounts.containers_of(Containers("", None), site)
-    own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in stack.services]
+    own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in declared.services]
     limits = mount_limits.examine(
-        project.root, project.spec, lines.project, data_volume=volume, repositories=repositories
+        project.root, project.spec, override.project, data_volume=volume, repositories=repositories
     )
-    return data_mounts.find(stack, site, limits, own)
+    return data_mounts.find(declared, site, limits, own)

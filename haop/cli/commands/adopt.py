@@ -105,7 +105,7 @@ def adopt(
     actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
     if chosen := [action for action, is_given in actions.items() if is_given]:
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, stop_with_stack)
-        _require_alone(
+        _require_single_action(
             chosen, has_settings=bool(file) or nodes not in {None, _NODES} or any(each is not None for each in settings)
         )
         _require_project(ctx, "nothing to undo: " if undo else "")
@@ -153,7 +153,7 @@ def adopt(
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
         plan = planning.with_protection(plan, protection)
     else:
-        _report_unmet(late, root, plan)
+        _warn_of_late_options(late, root, plan)
     named_alone, haop = None if directory else container, request.command_for(root, plan)
     if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(results.planned(plan, named_alone, haop), as_json)
@@ -169,17 +169,20 @@ def _repair(plan: "Repair", late: "LateOptions", *, dry_run: bool, yes: bool, as
     from haop.cli.output import adopt as results
 
     if not plan.lost:
-        _report_unmet(late, plan.root, plan.record)
+        _warn_of_late_options(late, plan.root, plan.record)
     show(results.repair_plan(plan, request.command_for(plan.root, plan.record)), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
         if plan.lost:  # haop.toml was missing before
-            _report_unmet(late, plan.root, plan.record)
+            _warn_of_late_options(late, plan.root, plan.record)
     show(results.repaired(plan, done=not (plan.problem and dry_run)), as_json)
 
 
-def _report_unmet(late: "LateOptions", root: Path, record: "AdoptionRecord") -> None:
-    """Only a warning: a deployment script may repeat its `haop adopt` after the cluster has changed."""
+def _warn_of_late_options(late: "LateOptions", root: Path, record: "AdoptionRecord") -> None:
+    """Warn of each option that has no effect because the cluster exists already.
+
+    It is no error: a deployment script may repeat its `haop adopt` after the cluster has changed.
+    """
     from haop.adoption import request
     from haop.project import CONFIG, load
 
@@ -188,7 +191,7 @@ def _report_unmet(late: "LateOptions", root: Path, record: "AdoptionRecord") -> 
         Terminal().warn(message, with_folder(hint, haop))
 
 
-def _require_alone(actions: list[str], *, has_settings: bool) -> None:
+def _require_single_action(actions: list[str], *, has_settings: bool) -> None:
     if len(actions) > 1:
         raise Refused(f"{' and '.join(actions)} exclude each other", hint="choose one")
     if has_settings:
