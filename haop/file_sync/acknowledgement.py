@@ -14,7 +14,7 @@ from haop.system.tolerance import tolerated
 
 
 def acknowledge(project: Project) -> list[str]:
-    """Let the follower's next round delete the files that `haop status` names. Returns a line for each mount."""
+    """Let the follower's next sync delete the files that `haop status` names. Returns a line for each mount."""
     contact = pairing.contact(project.records)
     report = contact.files(time.time()) if contact and not contact.is_silent else None
     if not (report and report.state.held):

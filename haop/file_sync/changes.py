@@ -11,6 +11,8 @@ T = TypeVar("T")
 
 
 class Fate(Enum):
+    """What a sync does with the follower's version of a file."""
+
     DROPPED = auto()  # there is none, or it has nothing that would be lost
     KEPT = auto()  # for some days: the source had it
     SET_ASIDE = auto()  # until the operator deletes it: the source may never have had it
@@ -20,6 +22,8 @@ class Fate(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
+    """A file that differs from the source's; the fields `present_*` describe the follower's version."""
+
     entry: Entry
     fate: Fate
     present_version: str | None

@@ -1,7 +1,7 @@
 """Finds files whose content differs although size and time are the same.
 
 Linux changes a file's time at the first write to a mapped page, and not again until it has written that page to disk.
-So each file is compared once more when its time is some minutes old. A hand-over's last round cannot wait for that.
+So each file is compared once more when its time is some minutes old. A hand-over's last sync cannot wait for that.
 """
 
 import heapq
@@ -11,12 +11,12 @@ from haop.file_sync.rsync import Entry
 from haop.file_sync.store import DAY_SECONDS, Fact, Manifest
 
 _WRITEBACK_SECONDS = 300
-# The last round compares so many of the smallest other files, because a program may also set a file's time back.
+# The last sync compares so many of the smallest other files, because a program may also set a file's time back.
 _SMALL_BYTES, _SMALL_FILES = 2**26, 2000
 
 
 class Suspects:
-    """Collects the files of one round that need a checksum. `now` is the source's time."""
+    """Collects the files of one sync that need a checksum. `now` is the source's time."""
 
     def __init__(self, manifest: Manifest, now: float, *, is_last: bool) -> None:
         self._manifest, self._is_last = manifest, is_last
@@ -38,8 +38,9 @@ class Suspects:
                 self._bytes -= heapq.heappop(self._smallest)[1].size
 
     def entries(self) -> list[Entry]:
+        """Return the collected files, whose checksums must be compared."""
         return self._recent + [entry for _, entry in self._smallest]
 
     def record_success(self) -> None:
-        """Record that the round has replaced every file that differed."""
+        """Record that the sync has replaced every file that differed."""
         self._manifest.set_fact(Fact.COMPARED_UNTIL, self._settled)

@@ -1,4 +1,4 @@
-"""In a Compose file that arrives, the user's text is the source's, and haop's lines stay this machine's. Pure."""
+"""Merges a synced Compose file: the user's text is the source's, and the override stays this machine's. Pure."""
 
 import hashlib
 
@@ -9,19 +9,19 @@ LARGEST_BYTES = 2**22
 
 
 def version(text: bytes) -> str:
-    """The same whichever lines the file has."""
+    """Return a hash of a Compose file's text without the override."""
     return hashlib.sha256(LINES.sub(b"", text).rstrip()).hexdigest()
 
 
-def merged(theirs: bytes, own: bytes, recorded: bytes) -> bytes:
-    """The source's text with the lines of this machine's file, or else with the recorded ones."""
-    found = LINES.search(own)
-    lines = found[0].removesuffix(b"\n") + b"\n" if found else recorded
-    if LINES.search(theirs):
-        return LINES.sub(lambda _: lines, theirs)
-    if lines and theirs and not theirs.endswith(b"\n"):
-        theirs += b"\n"
-    return theirs + lines
+def merged(source_text: bytes, local_text: bytes, recorded: bytes) -> bytes:
+    """Return the source's text with the override of this machine's file, or else with the recorded override."""
+    found = LINES.search(local_text)
+    override = found[0].removesuffix(b"\n") + b"\n" if found else recorded
+    if LINES.search(source_text):
+        return LINES.sub(lambda _: override, source_text)
+    if override and source_text and not source_text.endswith(b"\n"):
+        source_text += b"\n"
+    return source_text + override
 
 
 def has_only_override(text: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""Where a container of the copy has each place, and what it must leave out there."""
+"""Computes each mount's path in the file sync's containers, and the paths that are left out of the mount."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
@@ -11,39 +11,45 @@ from haop.peer.settings import link_of
 from haop.project import Project
 
 
-def current(project: Project, chosen: SyncedMounts) -> tuple[ContainerMount, ...]:
-    """With today's data folders and repositories, which may have moved into a place since the set-up."""
+def current(project: Project, synced: SyncedMounts) -> tuple[ContainerMount, ...]:
+    """Return the container's mounts, without the data directories and backup repositories configured at present.
+
+    A data directory or repository may have moved into a mount since the set-up.
+    """
     spec, link = project.whole.spec, link_of(project.spec)
     assert link
     repositories = (each.repository for each in archives(spec.sidecars).values())
-    return layout(chosen, link.exclude, [*chosen.private, *spec.application.volumes.values(), *repositories])
+    return layout(synced, link.exclude, [*synced.private, *spec.application.volumes.values(), *repositories])
 
 
-def layout(chosen: SyncedMounts, exclude: Sequence[str], private: Sequence[str]) -> tuple[ContainerMount, ...]:
-    """Outer places come first. Only those are mounted: Docker would follow a link that has replaced an inner one."""
-    locations = sorted(place.location for place in chosen.places)
+def layout(synced: SyncedMounts, exclude: Sequence[str], private: Sequence[str]) -> tuple[ContainerMount, ...]:
+    """Return the container's view of each mount that is neither excluded nor private, outer mounts first.
+
+    Docker gets only the outer mounts: it would follow a link that has replaced an inner one.
+    """
+    locations = sorted(mount.location for mount in synced.places)
     found = []
-    for place in sorted(chosen.places, key=lambda each: each.location):
-        path = PurePosixPath(place.location)
-        if is_excluded(place.name, exclude) or any(map(path.is_relative_to, private)):
+    for mount in sorted(synced.places, key=lambda each: each.location):
+        path = PurePosixPath(mount.location)
+        if is_excluded(mount.name, exclude) or any(map(path.is_relative_to, private)):
             continue
-        mount = next(filter(path.is_relative_to, locations))
-        mount_point = f"/places/{locations.index(mount)}"
+        outermost = next(filter(path.is_relative_to, locations))
+        mount_point = f"/places/{locations.index(outermost)}"
         found.append(
             ContainerMount(
-                name=place.name,
-                location=place.location,
-                path=str(mount_point / path.relative_to(mount)),
-                mount=mount,
+                name=mount.name,
+                location=mount.location,
+                path=str(mount_point / path.relative_to(outermost)),
+                mount=outermost,
                 mount_point=mount_point,
-                maps_operator=place.maps_operator,
-                skipped=_below(path, [*private, *locations]),
-                excluded=tuple(excluded_in(place.name, exclude)),
+                maps_operator=mount.maps_operator,
+                skipped=_relative_paths_below(path, [*private, *locations]),
+                excluded=tuple(excluded_in(mount.name, exclude)),
             )
         )
     return tuple(found)
 
 
-def _below(folder: PurePosixPath, paths: Iterable[str]) -> tuple[str, ...]:
+def _relative_paths_below(folder: PurePosixPath, paths: Iterable[str]) -> tuple[str, ...]:
     inner = {str(path.relative_to(folder)) for path in map(PurePosixPath, paths) if folder in path.parents}
     return tuple(sorted(inner))

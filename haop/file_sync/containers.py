@@ -1,4 +1,4 @@
-"""Runs the copy's container on a follower, and lets a command wait for a round."""
+"""Runs the file sync's container on a follower, and lets a command wait for a sync."""
 
 import fcntl
 import hashlib
@@ -35,39 +35,42 @@ _STALLED_SECONDS = 180.0
 
 
 def task_of(project: Project) -> SyncTask | None:
-    """None unless this machine is to receive files."""
-    own, link = pairing.read(project.records), link_of(project.spec)
-    if not (own and own.stage is Stage.FOLLOWER and own.peer_certificate and link and link.peer):
+    """Return the settings of the receiver's container; None unless this machine is to receive files."""
+    paired, link = pairing.read(project.records), link_of(project.spec)
+    if not (paired and paired.stage is Stage.FOLLOWER and paired.peer_certificate and link and link.peer):
         return None
-    if not (chosen := synced_mounts.active(project)):
+    if not (synced := synced_mounts.active(project)):
         return None
-    adoption, served = AdoptionRecord.read(project.root), TERM_AS_SOURCE.read(project)
-    lines = adoption.override if adoption else None
+    adoption, as_source = AdoptionRecord.read(project.root), TERM_AS_SOURCE.read(project)
+    override = adoption.override if adoption else None
     return SyncTask(
         host=link.peer.host,
         port=link.peer.port,
-        term=own.term,
-        user=chosen.user,
-        group=chosen.group,
-        places=container_mounts.current(project, chosen),
-        served_term=served.term if served else None,
-        served_since=served.since if served else 0,
-        lines_file=lines.file if lines else "",
-        lines=lines.text if lines else "",
+        term=paired.term,
+        user=synced.user,
+        group=synced.group,
+        places=container_mounts.current(project, synced),
+        served_term=as_source.term if as_source else None,
+        served_since=as_source.since if as_source else 0,
+        lines_file=override.file if override else "",
+        lines=override.text if override else "",
     )
 
 
 def note_role(project: Project) -> None:
-    """Remember that the application may change the files here: after a hand-over these are no edits of the user."""
-    own = pairing.read(project.records)
-    if own and own.stage.claims_writes:
-        served = TERM_AS_SOURCE.read(project)
-        if not served or served.term != own.term:
-            TERM_AS_SOURCE.write(project, TermAsSource(own.term, time.time()))
+    """Record the current term if this machine is the source.
+
+    The application may then change the files here, and after a hand-over those changes are no edits of the user.
+    """
+    paired = pairing.read(project.records)
+    if paired and paired.stage.claims_writes:
+        as_source = TERM_AS_SOURCE.read(project)
+        if not as_source or as_source.term != paired.term:
+            TERM_AS_SOURCE.write(project, TermAsSource(paired.term, time.time()))
 
 
 def reconcile(cluster: Cluster) -> None:
-    """Start, replace or remove the container, as the role and the settings ask."""
+    """Start, replace or remove the receiver's container, as this machine's role and settings require."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
     name = sync_status.container_name(project.spec.name)
     with _locked(project):
@@ -80,53 +83,56 @@ def reconcile(cluster: Cluster) -> None:
         if running == version or (running and not docker.has_image(image()["image"])):  # `haop up` builds it
             return
         file_workers.stop(docker, name)
-        state = replace(sync_status.resumed(project.records, task.term), work="")
-        if task.served_term is not None and not state.copied_at and (writers := _writers(project, docker, task)):
+        status = replace(sync_status.resumed(project.records, task.term), work="")
+        if task.served_term is not None and not status.copied_at and (writers := _writers(project, docker, task)):
             problem = f"the application still runs on the follower: {', '.join(writers)}"
-            sync_status.write(project.records, replace(state, obstacle=Obstacle.APPLICATION, problem=problem))
+            sync_status.write(project.records, replace(status, obstacle=Obstacle.APPLICATION, problem=problem))
             return
-        sync_status.write(project.records, replace(state, obstacle=None, problem=None))
+        sync_status.write(project.records, replace(status, obstacle=None, problem=None))
         try:
             _start(project, docker, task, version)
         except HaopError as error:
-            sync_status.write(project.records, replace(state, obstacle=Obstacle.OTHER, problem=error.message))
+            sync_status.write(project.records, replace(status, obstacle=Obstacle.OTHER, problem=error.message))
             raise
 
 
 def set_aside_warning(project: Project) -> str:
-    """For a command that ends the copy, after which `haop status` no longer names the files that were set aside."""
+    """Return the warning that names the volume with the files that were set aside.
+
+    It is for a command that ends the file sync, after which `haop status` no longer names those files.
+    """
     volume = f"{project.spec.name}_{_VOLUME}"
     return f"files that only this machine had are in set-aside/ of the volume {volume}; a prune of volumes deletes them"
 
 
 def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> FileSyncStatus:
-    """Wait for a whole round that begins after this call. The last one before a promotion compares checksums, too.
+    """Wait for a whole sync that begins after this call. The last one before a promotion compares checksums, too.
 
     Raises:
-        HaopError: it is not complete.
+        HaopError: the sync is not complete.
     """
-    project, word = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
+    project, token = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
     if not task_of(project):
         raise Refused("this machine receives no files", hint="on the follower: haop follow --files")
     name = sync_status.container_name(project.spec.name)
     seen: dict[str, int] = {}
 
     def ended() -> FileSyncStatus | None:
-        state = sync_status.read(project.records)
-        return state if state and (state.answered == word or state.obstacle is Obstacle.APPLICATION) else None
+        status = sync_status.read(project.records)
+        return status if status and (status.answered == token or status.obstacle is Obstacle.APPLICATION) else None
 
     def work() -> Iterator[Work]:
-        if (state := sync_status.read(project.records)) and state.work:
-            yield Work("files", seen.setdefault(f"{state.work} {state.advanced_at}", len(seen)), state.work)
+        if (status := sync_status.read(project.records)) and status.work:
+            yield Work("files", seen.setdefault(f"{status.work} {status.advanced_at}", len(seen)), status.work)
 
     with progress.step("copy the application's files"):
-        SYNC_REQUEST.write(project, word)
+        SYNC_REQUEST.write(project, token)
         reconcile(cluster)
         hint = f"see why: docker logs {name}"
-        state = wait_until(ended, deadline=_STALLED_SECONDS, waiting_for="the files", hint=hint, progress=work)
-        if state.obstacle:
-            raise HaopError(f"not all files were copied: {state.problem}", hint=_HINTS[state.obstacle])
-    return state
+        status = wait_until(ended, deadline=_STALLED_SECONDS, waiting_for="the files", hint=hint, progress=work)
+        if status.obstacle:
+            raise HaopError(f"not all files were copied: {status.problem}", hint=_HINTS[status.obstacle])
+    return status
 
 
 _HINTS = {
@@ -138,12 +144,12 @@ _HINTS = {
 
 
 def _start(project: Project, docker: Containers, task: SyncTask, version: str) -> None:
-    chosen, store = synced_mounts.active(project), f"{docker.project}_{_VOLUME}"
-    assert chosen
-    mounted = {place.mount: place.mount_point for place in task.places}
-    for place in chosen.places:
-        if place.is_volume and place.location in mounted:
-            file_workers.ensure_volume(docker, place.location, place.labels)
+    synced, store = synced_mounts.active(project), f"{docker.project}_{_VOLUME}"
+    assert synced
+    mounted = {mount.mount: mount.mount_point for mount in task.places}
+    for mount in synced.places:
+        if mount.is_volume and mount.location in mounted:
+            file_workers.ensure_volume(docker, mount.location, mount.labels)
     labels = {_PROJECT: docker.project, "com.docker.compose.volume": _VOLUME, IDENTITY: docker.identity or ""}
     file_workers.ensure_volume(docker, store, labels)
     link = str(LINK_FOLDER.path(project.records))
@@ -154,7 +160,7 @@ def _start(project: Project, docker: Containers, task: SyncTask, version: str) -
         capabilities=_CAPABILITIES,
         network="bridge",
         writable={**mounted, store: STORE, link: f"{RECORDS}/{LINK_FOLDER.name}"},
-        required=(chosen.folder, link),  # after a rename or a loss, the copy would go on in a new folder of root's
+        required=(synced.folder, link),  # after a rename or a loss, the file sync would go on in a new folder of root's
         environment={"PYTHONPATH": f"{STORE}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **time_scale()},
         version=version,
     )
@@ -165,17 +171,22 @@ def _start(project: Project, docker: Containers, task: SyncTask, version: str) -
 
 
 def _writers(project: Project, docker: Containers, task: SyncTask) -> list[str]:
-    """The application's running containers that can change a place."""
+    """Return the names of the application's running containers that can write to a synced mount."""
     adoption = AdoptionRecord.read(project.root)
     stack = adoption.override.project.name if adoption and adoption.override else ""
-    found = (each for place in task.places for each in volumes.writers(docker.client, place.location))
-    own = (each for each in found if each["Labels"].get(_PROJECT) == stack and ADOPTED_SERVICE_OF not in each["Labels"])
-    return sorted({each["Names"][0].lstrip("/") for each in own})
+    found = (each for mount in task.places for each in volumes.writers(docker.client, mount.location))
+    of_application = (
+        each for each in found if each["Labels"].get(_PROJECT) == stack and ADOPTED_SERVICE_OF not in each["Labels"]
+    )
+    return sorted({each["Names"][0].lstrip("/") for each in of_application})
 
 
 @contextmanager
 def _locked(project: Project) -> Iterator[None]:
-    """Else the guard could start the container just after a promotion has removed it."""
+    """Hold the lock on the receiver's container during the block.
+
+    Otherwise the guard could start the container just after a promotion has removed it.
+    """
     with CONTAINER_LOCK.path(project).open("a") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield

@@ -1,4 +1,4 @@
-"""How much the copy may write: the follower's node needs the rest of the disk."""
+"""Limits how much the file sync may write: the follower's node needs the rest of the disk."""
 
 import os
 from pathlib import Path
@@ -11,11 +11,11 @@ _BLOCK = 4096
 
 
 class NoRoom(HaopError):
-    """More files would take the reserve."""
+    """More files would take the disk space that is reserved for the database."""
 
 
 def reserve(disk_bytes: int) -> int:
-    """A tenth of the disk, from 1 to 10 GB; but only a quarter of a very small one.
+    """Return the bytes to leave free: a tenth of the disk, from 1 to 10 GB, but at most a quarter of the disk.
 
     >>> [reserve(gigabytes * 2**30) / 2**30 for gigabytes in (1, 8, 40, 500)]
     [0.25, 1.0, 4.0, 10.0]
@@ -24,7 +24,7 @@ def reserve(disk_bytes: int) -> int:
 
 
 def left(folder: Path) -> tuple[int, int]:
-    """The bytes and the inodes beyond the reserve."""
+    """Return the free bytes and inodes of a folder's disk, less the reserve."""
     disk = os.statvfs(folder)
     free = disk.f_bavail * disk.f_frsize - reserve(disk.f_blocks * disk.f_frsize)
     if not disk.f_files:  # it has no fixed number of them
@@ -33,22 +33,25 @@ def left(folder: Path) -> tuple[int, int]:
 
 
 def require(folder: Path) -> None:
-    """Raises `NoRoom`: a file may have grown since it was listed, and the node writes, too."""
+    """Raise `NoRoom` if a folder's disk has less free space than the reserve.
+
+    A file may have grown since it was listed, and the node writes, too.
+    """
     if min(left(folder)) < 0:
         raise NoRoom("the disk has no more than its reserve for the database")
 
 
 class Budget:
-    """Of a place and of the store, which may be on one disk."""
+    """The disk space that one sync may still use in a mount and in the store, which may be on one disk."""
 
-    def __init__(self, place: Path, store: Path) -> None:
-        self._place, self._store = place.stat().st_dev, store.stat().st_dev
-        self._left = {self._place: left(place), self._store: left(store)}
+    def __init__(self, mount: Path, store: Path) -> None:
+        self._mount_device, self._store_device = mount.stat().st_dev, store.stat().st_dev
+        self._left = {self._mount_device: left(mount), self._store_device: left(store)}
 
     def take(self, *, arriving: int | None, kept: int | None) -> bool:
-        """Whether there is room for a new file and a kept one of these sizes."""
+        """Deduct a new file and a kept version of these sizes if both fit, and return whether they do."""
         after = dict(self._left)
-        for disk, length in ((self._place, arriving), (self._store, kept)):
+        for disk, length in ((self._mount_device, arriving), (self._store_device, kept)):
             if length is not None:
                 after[disk] = (after[disk][0] - length - _BLOCK, after[disk][1] - 1)
                 if min(after[disk]) < 0:

@@ -18,7 +18,7 @@ _GIT_OBJECT = re.compile(r"(.*\.git)/objects/[0-9a-f]{2}/[0-9a-f]{38,}")
 
 
 class Deletions:
-    """The deletions of one round in one mount. `filters` are the options that leave files out of the copy."""
+    """The deletions of one sync in one mount. `filters` are the options that leave files out of the file sync."""
 
     def __init__(self, local: LocalFiles, manifest: Manifest, filters: Sequence[str]) -> None:
         self._local, self._manifest, self._now = local, manifest, time.time()
@@ -37,10 +37,10 @@ class Deletions:
         released = held if manifest.fact(Fact.HELD_AT) in acknowledged else set()
         if released:
             self._release([deleted[path] for path in released])
-        lost = self._peak(remaining + len(further)) - remaining
+        lost = self._update_peak(remaining + len(further)) - remaining
         if further and is_most(lost, remaining):
             if self._is_cache(further.values()):
-                self._note_clearing()
+                self._record_clearing()
             else:
                 if held == released:
                     manifest.set_fact(Fact.HELD_AT, self._now)
@@ -48,7 +48,7 @@ class Deletions:
                 held, released = (held - released) | further.keys(), set()
         if moved > arriving:  # git has packed many files into one
             manifest.set_fact(Fact.PEAK_FILES, 0)
-        manifest.hold(held)  # with the released files, in case this round fails before it deletes them
+        manifest.hold(held)  # with the released files, in case this sync fails before it deletes them
         waiting = held - released
         return [replace(each, fate=Fate.HELD) if each.entry.path in waiting else each for each in changes]
 
@@ -58,7 +58,7 @@ class Deletions:
         return self._now - self._manifest.fact(Fact.CLEARED_AT) < _CACHE_SECONDS
 
     def _deleted(self, changes: Sequence[Change]) -> dict[str, float]:
-        """The deleted files with their times of modification, without those that were moved, or packed by git."""
+        """Return the modification time of each deleted file, without files that were moved, or packed by git."""
         if not (deletions := {each.entry.path: each for each in changes if _is_deletion(each)}):
             return {}
         new = {(_name(each), each.entry.version) for each in changes if not each.present_version}
@@ -68,35 +68,38 @@ class Deletions:
         paths = (path for path, each in deletions.items() if (_name(each), each.present_version) not in new)
         return {path: status.st_mtime for path in paths if path not in packed and (status := self._local.status(path))}
 
-    def _peak(self, files: int) -> int:
-        """The most files that the mount had lately: `rm -r` of a large folder takes many rounds."""
+    def _update_peak(self, files: int) -> int:
+        """Update and return the mount's highest recent number of files: `rm -r` of a large folder takes many syncs."""
         manifest = self._manifest
         is_outdated = (
             self._now - manifest.fact(Fact.PEAK_AT) > DAY_SECONDS or manifest.fact(Fact.FILTERS) != self._filters
         )
         if is_outdated or files >= manifest.fact(Fact.PEAK_FILES):
             manifest.set_fact(Fact.PEAK_FILES, files)
-            manifest.set_fact(Fact.PEAK_AT, self._now // 3600 * 3600)  # so that an idle round writes nothing
+            manifest.set_fact(Fact.PEAK_AT, self._now // 3600 * 3600)  # so that an idle sync writes nothing
             manifest.set_fact(Fact.FILTERS, self._filters)
         return int(manifest.fact(Fact.PEAK_FILES))
 
     def _release(self, modified: Collection[float]) -> None:
-        """Only the deletion of young files shows that the mount is a cache."""
+        """Record an acknowledged mass deletion of files with these modification times.
+
+        Only the deletion of young files shows that the mount is a cache.
+        """
         is_cache = _are_newer(modified, self._manifest.fact(Fact.HELD_AT) - _CACHE_SECONDS)
         self._manifest.set_fact(Fact.CACHE_SINCE, min(self._now, max(modified)) if is_cache else 0)
-        self._note_clearing()
+        self._record_clearing()
 
     def _is_cache(self, modified: Collection[float]) -> bool:
         since = self._manifest.fact(Fact.CACHE_SINCE)
         return bool(since) and self.was_cleared and _are_newer(modified, max(since, self._now - _CACHE_SECONDS))
 
-    def _note_clearing(self) -> None:
+    def _record_clearing(self) -> None:
         self._manifest.set_fact(Fact.CLEARED_AT, self._now)
         self._manifest.set_fact(Fact.PEAK_FILES, 0)
 
 
 def is_most(lost: int, remaining: int) -> bool:
-    """Whether a mount has lost so many files that the operator must be asked.
+    """Return whether a mount has lost so many files that the operator must be asked.
 
     >>> [is_most(*each) for each in ((200, 199), (200, 200), (9, 1), (2, 0), (1, 0))]
     [True, False, False, True, False]
@@ -105,12 +108,15 @@ def is_most(lost: int, remaining: int) -> bool:
 
 
 def _are_newer(modified: Collection[float], moment: float) -> bool:
-    """Whether all but a few of these times are later than the moment."""
+    """Return whether all but a few of these times are later than the moment."""
     return sum(each <= moment for each in modified) < min(_FEW_FILES, len(modified) / 2)
 
 
 def _set_aside_if_replaced(change: Change) -> Change:
-    """In an emptied mount the application creates its files anew, so a replaced file is lost, too."""
+    """Return the change, with `Fate.SET_ASIDE` if it replaces a file that would be kept only for some days.
+
+    In an emptied mount the application creates its files anew, so a replaced file is lost, too.
+    """
     is_put_back = change.entry.size == change.present_size and not change.is_database
     is_replaced = change.fate is Fate.KEPT and not (change.entry.is_deleted or is_put_back)
     return replace(change, fate=Fate.SET_ASIDE) if is_replaced else change

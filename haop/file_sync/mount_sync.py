@@ -1,4 +1,4 @@
-"""One round for one place: compare, keep what will be lost, fetch, and delete."""
+"""One sync for one mount: compare, keep what will be lost, fetch, and delete."""
 
 import os
 import shutil
@@ -27,53 +27,62 @@ _DATABASE_ATTEMPTS, _SPARSE_ATTEMPTS = 3, 3
 
 
 class MountSync:
-    """`found` has the differences afterwards, also if not all were removed. `note` gets the progress."""
+    """One sync of one mount on the follower.
 
-    def __init__(self, task: SyncTask, place: ContainerMount, store: Store, note: Callable[[str], None]) -> None:
-        self._task, self._place, self._store, self._note = task, place, store, note
-        self._local = LocalFiles(place, task.lines_file)
+    `found` has the differences afterwards, also if not all were removed. `note` gets the progress.
+    """
+
+    def __init__(self, task: SyncTask, mount: ContainerMount, store: Store, on_progress: Callable[[str], None]) -> None:
+        self._task, self._mount, self._store, self._on_progress = task, mount, store, on_progress
+        self._local = LocalFiles(mount, task.lines_file)
         self._partial = self._local.folder / PARTIAL
         self._staging = self._partial / "staged"
         self._targets = {
-            Fate.KEPT: store.new_folder(KEPT, place.location),
-            Fate.SET_ASIDE: store.new_folder(SET_ASIDE, place.location),
+            Fate.KEPT: store.new_folder(KEPT, mount.location),
+            Fate.SET_ASIDE: store.new_folder(SET_ASIDE, mount.location),
         }
         self._fetched_bytes = self._wanted_bytes = 0
         self.found: Differences | None = None
         self.busy: list[str] = []  # SQLite files of which no exact copy could be made
-        self.hidden: tuple[str, ...] = ()  # by either machine; empty if the source leaves out the whole place
+        self.hidden: tuple[str, ...] = ()  # by either machine; empty if the source leaves out the whole mount
 
     def recover(self) -> None:
-        """After a kill or a power cut, and before the operator can edit a file that has arrived."""
+        """Remove the partial files of an interrupted sync, and record the files that have arrived.
+
+        This is needed after a kill or a power cut, before the operator can edit such a file.
+        """
         self._local.create()
-        with self._store.manifest(self._place.location, self._task.served_since) as manifest:
+        with self._store.manifest(self._mount.location, self._task.served_since) as manifest:
             self._finish(manifest)
 
-    def run(self, daemon: str, served: SourceDaemon, *, is_last: bool) -> None:
-        """Raises `HaopError` or `OSError` if the place is not complete. `is_last`: a promotion follows."""
-        name = self._place.name
-        if name not in served.modules:
+    def run(self, url: str, daemon: SourceDaemon, *, is_last: bool) -> None:
+        """Bring the mount up to date from the source's rsync daemon.
+
+        Raises `HaopError` or `OSError` if the mount is not complete. `is_last`: a promotion follows.
+        """
+        name = self._mount.name
+        if name not in daemon.modules:
             raise HaopError("the source does not have this place")
-        if not (module := served.modules[name]):
+        if not (module := daemon.modules[name]):
             self.found = Differences()
             return
-        self.hidden = tuple(dict.fromkeys((*self._place.hidden, *module.hidden)))
+        self.hidden = tuple(dict.fromkeys((*self._mount.hidden, *module.hidden)))
         options = [f"--exclude=/{each}" for each in self.hidden]
-        if self._place.maps_operator:
-            options += [f"--usermap={served.user}:{self._task.user}", f"--groupmap={served.group}:{self._task.group}"]
-        client = rsync.Client(f"{daemon}/{module.index}", options, self._store.folder)
+        if self._mount.maps_operator:
+            options += [f"--usermap={daemon.user}:{self._task.user}", f"--groupmap={daemon.group}:{self._task.group}"]
+        client = rsync.Client(f"{url}/{module.index}", options, self._store.folder)
         self.recover()
-        with self._store.manifest(self._place.location, self._task.served_since) as manifest:
-            if name == COMPOSE_FOLDER and manifest.version(self._local.lines_file):
+        with self._store.manifest(self._mount.location, self._task.served_since) as manifest:
+            if name == COMPOSE_FOLDER and manifest.version(self._local.override_file):
                 self._local.require_project()
-            suspects = Suspects(manifest, served.at, is_last=is_last)
-            comparison = Comparison(client, self._local, manifest, lambda work: self._note(f"{name}: {work}"))
-            self.found = comparison.run(self._history(served), suspects, served.acknowledged)
+            suspects = Suspects(manifest, daemon.at, is_last=is_last)
+            comparison = Comparison(client, self._local, manifest, lambda work: self._on_progress(f"{name}: {work}"))
+            self.found = comparison.run(self._history(daemon), suspects, daemon.acknowledged)
             manifest.commit()
             if self.found.is_emptied and name == COMPOSE_FOLDER:  # the application may run on, in a renamed folder
                 raise HaopError("it is empty or gone on the source; after a rename, run haop up there")
             if self.found.has_other_attributes:
-                self._take_attributes(client)
+                self._sync_attributes(client)
             self._apply(self.found.changes, client, manifest)
             if client.failures:
                 raise HaopError(client.failures[0])
@@ -82,29 +91,33 @@ class MountSync:
             suspects.record_success()
             manifest.complete()
 
-    def _take_attributes(self, client: rsync.Client) -> None:
-        """The operator must stay able to enter the Compose folder, which has haop's."""
+    def _sync_attributes(self, client: rsync.Client) -> None:
+        """Give the mount's folder the owner, group and mode that it has on the source.
+
+        The operator must stay able to enter the Compose folder, which contains the project folder.
+        """
         folder = self._local.folder
-        if self._place.name != COMPOSE_FOLDER:
+        if self._mount.name != COMPOSE_FOLDER:
             client.fetch_attributes(folder, owner_stays=False)
         elif folder.stat().st_uid == self._task.user:
             client.fetch_attributes(folder, owner_stays=True)
 
-    def _history(self, served: SourceDaemon) -> History:
+    def _history(self, daemon: SourceDaemon) -> History:
         if self._task.served_term is None:
             return History()
-        history, inherited = History(source_wins=self._place.name != COMPOSE_FOLDER), served.inherited
+        history, inherited = History(source_wins=self._mount.name != COMPOSE_FOLDER), daemon.inherited
         if not inherited or inherited.term != self._task.served_term:
             return history
-        differing = frozenset(excluded_in(self._place.name, inherited.edited)) if inherited.has_all_edits else None
-        hidden = inherited.hidden.get(self._place.name)
+        differing = frozenset(excluded_in(self._mount.name, inherited.edited)) if inherited.has_all_edits else None
+        hidden = inherited.hidden.get(self._mount.name)
         if not hidden or not set(hidden) <= set(self.hidden):  # the other machine never got some of these files
             return replace(history, differing=differing)
         return replace(history, shared_until=inherited.until, differing=differing)
 
     def _apply(self, wanted: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
+        """Apply the changes that fit on the disk; raise `NoRoom` if any is left."""
         budget = disk_space.Budget(self._local.folder, self._store.folder)
-        changes, refused = _affordable(wanted, self._local, budget, manifest)
+        changes, refused = _split_by_space(wanted, self._local, budget, manifest)
         merged = [each.entry.path for each in changes if self._is_merged(each)]
         with client.staged(merged) as staged:
             current = {path for path, file in staged.items() if not self._merge(path, file)}
@@ -114,12 +127,12 @@ class MountSync:
             done = current | vanished
             self._replace([each for each in changes if each.entry.path not in done], client, manifest)
         manifest.commit()
-        if missing := self._without_sparse(refused, client, manifest):
+        if missing := self._fetch_sparse(refused, client, manifest):
             files = "1 file" if len(missing) == 1 else f"{len(missing)} files"
             needed = size(sum(each.entry.size + each.present_size for each in missing))
             raise disk_space.NoRoom(f"{files} of {needed} would take the disk's reserve for the database")
 
-    def _without_sparse(self, refused: Sequence[Change], client: rsync.Client, manifest: Manifest) -> Sequence[Change]:
+    def _fetch_sparse(self, refused: Sequence[Change], client: rsync.Client, manifest: Manifest) -> Sequence[Change]:
         """Fetch the new files that fit after all, and return the rest. rsync lists a length, not the room needed."""
         new = (each for each in refused if each.entry.is_file and not (each.present_version or each.is_database))
         fetched = set()
@@ -138,18 +151,21 @@ class MountSync:
         return change.entry.is_file and self._local.may_have_override(change.entry.path, change.entry.size)
 
     def _merge(self, path: str, file: Path) -> bool:
-        """Give a staged file this machine's lines. False if those are all that differs."""
-        theirs, own, wanted = file.read_bytes(), self._local.text(path), file.stat()
-        recorded = self._task.lines.encode() if path == self._local.lines_file else b""
-        text = compose_files.merged(theirs, own or b"", recorded)
-        if text == theirs:
+        """Write this machine's override into a staged file; return False if only the override differed."""
+        source_text, local_text, wanted = file.read_bytes(), self._local.text(path), file.stat()
+        recorded = self._task.lines.encode() if path == self._local.override_file else b""
+        text = compose_files.merged(source_text, local_text or b"", recorded)
+        if text == source_text:
             return True
         file.write_bytes(text)
         present = self._local.status(path)
-        return not (present and text == own and _rights(present) == _rights(wanted))
+        return not (present and text == local_text and _owner_and_mode(present) == _owner_and_mode(wanted))
 
     def _replace(self, changes: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
-        """Deletions come last: if the source is lost meanwhile, a file that it has moved is still here."""
+        """Fetch the new and changed files, and delete the files that the source no longer has.
+
+        Deletions come last: if the source is lost meanwhile, a file that it has moved is still here.
+        """
         arriving = {each.entry.path: each for each in changes if not each.entry.is_deleted}
         deleted = [each for each in changes if each.entry.path not in arriving]
         files = {path for path, change in arriving.items() if not change.entry.is_folder}
@@ -168,13 +184,16 @@ class MountSync:
         merged = [each.entry.path for each in unedited if self._is_merged(each)]
         try:
             self._partial.mkdir(mode=0o700)
-            client.fetch(plain, self._local.folder, self._partial, self._note_fetched, *_forcing(unedited))
+            client.fetch(plain, self._local.folder, self._partial, self._report_fetched, *_force_options(unedited))
             client.unstage(merged, self._local.folder, self._partial)
         finally:
             self._finish(manifest)
 
     def _replace_databases(self, batch: Sequence[Change], client: rsync.Client, manifest: Manifest) -> None:
-        """An undamaged copy of a changing file is better than none, but may have half a transaction: it is reported."""
+        """Fetch the SQLite databases of a batch with their journals, and retry those that change meanwhile.
+
+        An undamaged copy of a changing file is better than none, but may have half a transaction: it is reported.
+        """
         new = sqlite_files.among_new(batch, self._local)
         due = [each for each in batch if each.is_database] + new
         for _ in range(_DATABASE_ATTEMPTS):
@@ -191,11 +210,13 @@ class MountSync:
     ) -> list[Change]:
         """Replace each database whose copy is intact, and return the others. `exact` rules out one that has changed."""
         paths = [path for each in batch for path in _files_of(each)]
-        with self._staged(paths, client, manifest, f"--link-dest={self._local.folder}", *_forcing(batch)) as staged:
+        with self._staged(
+            paths, client, manifest, f"--link-dest={self._local.folder}", *_force_options(batch)
+        ) as staged:
             fetched = {each.entry.path: each for each in batch if each.entry.path in staged}
             # While a database file does not change, its journals of any moment fit.
             unchanged = {each.path for each in client.compare_files(fetched, self._staging) if each.has_same_content}
-            with meanwhile(lambda: self._note("checking SQLite files"), repeat(BEAT_SECONDS), name="check"):
+            with meanwhile(lambda: self._on_progress("checking SQLite files"), repeat(BEAT_SECONDS), name="check"):
                 intact = {
                     path
                     for path in fetched
@@ -211,12 +232,12 @@ class MountSync:
     def _staged(
         self, paths: Sequence[str], client: rsync.Client, manifest: Manifest, *options: str
     ) -> Iterator[dict[str, Path]]:
-        """Fetch files to the disk of the place, from where a rename installs them. Yields none if one has failed."""
+        """Fetch files to the disk of the mount, from where a rename installs them. Yields none if one has failed."""
         failures = len(client.failures)
         try:
             self._partial.mkdir(mode=0o700)
             self._staging.mkdir()
-            client.fetch(paths, self._staging, self._partial, self._note_fetched, *options)
+            client.fetch(paths, self._staging, self._partial, self._report_fetched, *options)
             rsync.flush(self._partial)
             yield rsync.arrived(paths, self._staging) if len(client.failures) == failures else {}
         finally:
@@ -225,28 +246,28 @@ class MountSync:
     def _prepare(self, batch: Sequence[Change], manifest: Manifest) -> list[Change]:
         """Keep the versions that will be replaced. Returns the changes of files that were not edited meanwhile."""
         unedited = [each for each in batch if self._local.version(each.entry.path) in {each.present_version, None}]
-        self._keep(unedited)
+        self._save_old_versions(unedited)
         manifest.count_versions((each.quota, each.present_size) for each in unedited if each.fate in self._targets)
         manifest.expect(path for each in unedited for path in _files_of(each))
         return unedited
 
-    def _note_fetched(self, done: int) -> None:
+    def _report_fetched(self, done: int) -> None:
         disk_space.require(self._local.folder)
-        self._note(f"{self._place.name}: {size(self._fetched_bytes + done)} of {size(self._wanted_bytes)}")
+        self._on_progress(f"{self._mount.name}: {size(self._fetched_bytes + done)} of {size(self._wanted_bytes)}")
 
-    def _keep(self, changes: Sequence[Change]) -> None:
+    def _save_old_versions(self, changes: Sequence[Change]) -> None:
         for fate, target in self._targets.items():
             paths = [path for each in changes if each.fate is fate for path in _files_of(each)]
             paths = [*filter(self._local.status, paths)]
-            rsync.copy(paths, self._local.folder, target, self._store.folder, self._note_kept)
+            rsync.copy(paths, self._local.folder, target, self._store.folder, self._report_kept)
 
-    def _note_kept(self, done: int) -> None:
+    def _report_kept(self, done: int) -> None:
         disk_space.require(self._store.folder)
-        self._note(f"{self._place.name}: kept {size(done)} of earlier versions")
+        self._on_progress(f"{self._mount.name}: kept {size(done)} of earlier versions")
 
     def _delete(self, changes: Iterable[Change], manifest: Manifest) -> None:
         unedited = [each for each in changes if self._local.version(each.entry.path) == each.present_version]
-        self._keep(unedited)
+        self._save_old_versions(unedited)
         for path in sorted((each.entry.path for each in unedited), reverse=True):
             present = self._local.status(path)
             if present and stat.S_ISDIR(present.st_mode):
@@ -257,6 +278,7 @@ class MountSync:
             manifest.put(path, None)
 
     def _finish(self, manifest: Manifest) -> None:
+        """Remove the partial files, and record durably the versions that have arrived."""
         with suppress(FileNotFoundError):
             shutil.rmtree(self._partial)
         if arrived := manifest.arriving():
@@ -270,15 +292,18 @@ def _files_of(change: Change) -> list[str]:
     return sqlite_files.files_of(change.entry.path) if change.is_database else [change.entry.path]
 
 
-def _forcing(changes: Iterable[Change]) -> list[str]:
-    """The option without which rsync skips a file that differs only in its content."""
+def _force_options(changes: Iterable[Change]) -> list[str]:
+    """Return the option without which rsync skips a file that differs only in its content."""
     return ["--ignore-times"] if any(each.entry.has_other_checksum for each in changes) else []
 
 
-def _affordable(
+def _split_by_space(
     changes: Iterable[Change], local: LocalFiles, budget: disk_space.Budget, manifest: Manifest
 ) -> tuple[list[Change], list[Change]]:
-    """The changes that have room, and the others. Small files first, so that a dump does not keep the uploads out."""
+    """Split the changes into those that fit on the disk and the others.
+
+    Small files come first, so that a dump does not keep the uploads out.
+    """
     chosen, refused = [], {}
     for change in sorted(changes, key=lambda each: each.entry.size + each.present_size):
         entry, fate = change.entry, change.fate
@@ -296,7 +321,10 @@ def _affordable(
 
 
 def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
-    """Folders first, each before those in it, because one may replace a file or a link; then the small files."""
+    """Split the changes into batches, in the order of their transfer.
+
+    Folders first, each before those in it, because one may replace a file or a link; then the small files.
+    """
 
     def order(change: Change) -> tuple[int, str]:
         return -1 if change.entry.is_folder else change.entry.size, change.entry.path
@@ -304,5 +332,5 @@ def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
     return batches(sorted(changes, key=order), lambda each: each.entry.size, _BATCH_BYTES, _BATCH_FILES)
 
 
-def _rights(found: os.stat_result) -> tuple[int, int, int]:
+def _owner_and_mode(found: os.stat_result) -> tuple[int, int, int]:
     return found.st_uid, found.st_gid, found.st_mode

@@ -1,4 +1,4 @@
-"""The follower decides which of the source's places it copies, and where. Changes nothing."""
+"""The follower decides which of the source's mounts it copies, and where. Changes nothing."""
 
 import os
 import shutil
@@ -29,20 +29,23 @@ _EXCLUDED, _NEW = "excluded", "new; to add it: haop follow --files"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncPlan:
+    """The mounts that the follower will sync, their sizes, and the mounts that it leaves out."""
+
     survey: Survey
     record: SyncedMounts
     exclude: tuple[str, ...]  # of both machines
     omitted: Mapping[str, str]  # by name, with the reason
     earlier: SyncedMounts | None
     sizes: Mapping[str, Size]
-    present: Mapping[str, Size] = field(default_factory=dict)  # what this machine has in these places
+    present: Mapping[str, Size] = field(default_factory=dict)  # what this machine has in these mounts
 
     @property
     def chosen(self) -> dict[str, bool]:
+        """The value of `maps_operator` for each synced mount, by name."""
         return {each.name: each.maps_operator for each in self.record.places}
 
     def brings(self, location: str) -> bool:
-        """Whether the copy has this path or volume of the follower."""
+        """Return whether the file sync covers this path or volume of the follower."""
         if not location.startswith("/"):
             return self.record.includes(location)
         path = os.path.realpath(location)
@@ -53,8 +56,8 @@ class SyncPlan:
 
 def make(
     survey: Survey,
-    lines: Override,
-    limit: MountLimits,
+    override: Override,
+    limits: MountLimits,
     measure: Callable[[Sequence[str]], Mapping[str, Size]],
     *,
     exclude: tuple[str, ...],
@@ -62,29 +65,29 @@ def make(
     shares_engine: bool,
     adds_mounts: bool,
 ) -> SyncPlan:
-    """Choose the places.
+    """Choose the mounts to sync, and their locations on this machine.
 
     Args:
         survey: of the source.
-        lines: of this machine; their files may be missing.
-        limit: of this machine.
-        measure: asks the source for the sizes of these places.
+        override: of this machine; its files may be missing.
+        limits: of this machine.
+        measure: asks the source for the sizes of these mounts.
         exclude: that of both machines.
         earlier: this machine's record, if it has one.
         shares_engine: whether the source runs on this machine's Docker.
-        adds_mounts: whether places that `earlier` lacks are copied, too. The source alone must not decide that.
+        adds_mounts: whether mounts that `earlier` lacks are copied, too. The source alone must not decide that.
     """
-    site, own = Site.of(lines.project), _own_sources(lines)
+    site, own = Site.of(override.project), _local_sources(override)
     taken = {each.location: "the same place on both machines" for each in survey.places if shares_engine}
     found, omitted, declined = [], dict(survey.omitted), {}
     for each in survey.places:
-        name, location = each.mount.name, _location(each, own, site, limit)
+        name, location = each.mount.name, _location(each, own, site, limits)
         found.append(
             recording.synced_mount(each.mount, location, site, maps_operator=_maps_operator(each, survey, earlier))
         )
         if is_excluded(name, exclude):
             omitted[name] = _EXCLUDED
-        elif why := limit.why_not(location):
+        elif why := limits.why_not(location):
             declined[name] = f"here, {location} is {why}"
         elif location in taken:
             declined[name] = taken[location]
@@ -102,12 +105,12 @@ def make(
         if why not in {_EXCLUDED, _NEW, Omission.ONLY_DATABASE, Omission.UNDECLARED}
     ]
     lasting += [name for name in (earlier.declined if earlier else ()) if omitted.get(name) == _NEW]
-    record = recording.new_record([each for each in found if each.name not in files], names, limit, lasting, survey)
+    record = recording.new_record([each for each in found if each.name not in files], names, limits, lasting, survey)
     return SyncPlan(survey=survey, record=record, exclude=exclude, omitted=omitted, earlier=earlier, sizes=sizes)
 
 
 def require_disk(plan: SyncPlan, docker_root: str, clone: Mapping[str, int]) -> None:
-    """Raise `Refused` unless each disk has room for its places, and for the bytes that the clone needs at a path."""
+    """Raise `Refused` unless each disk has room for its mounts, and for the bytes that the clone needs at a path."""
     needs = [*clone.items()]
     for each in plan.record.places:
         missing = plan.sizes[each.name].on_disk - plan.present.get(each.name, Size()).on_disk
@@ -116,10 +119,10 @@ def require_disk(plan: SyncPlan, docker_root: str, clone: Mapping[str, int]) -> 
     by_disk: dict[int, list[tuple[str, int]]] = defaultdict(list)
     for path, count in needs:
         by_disk[Path(nearest_visible(path)).stat().st_dev].append((path, count))
-    for parts in by_disk.values():
-        path = parts[-1][0]
+    for disk_needs in by_disk.values():
+        path = disk_needs[-1][0]
         total, _, free = shutil.disk_usage(nearest_visible(path))
-        if free < (needed := sum(count for _, count in parts) + disk_space.reserve(total)):
+        if free < (needed := sum(count for _, count in disk_needs) + disk_space.reserve(total)):
             message = (
                 f"with the application's files, the disk of {path} needs {size(needed)}, and has {size(free)} free"
             )
@@ -128,6 +131,7 @@ def require_disk(plan: SyncPlan, docker_root: str, clone: Mapping[str, int]) -> 
 
 
 def describe(plan: SyncPlan) -> Iterator[str]:
+    """Yield the lines of the plan that the operator confirms."""
     known = {(each.name, each.location) for each in plan.earlier.places} if plan.earlier else set()
     yield "keep a copy of the application's files; --exclude NAME leaves out a place, or a path in one"
     for each in plan.record.places:
@@ -155,17 +159,17 @@ def describe(plan: SyncPlan) -> Iterator[str]:
     if databases := [f"{name}/{path}" for name in plan.chosen for path in plan.sizes[name].sqlite_files]:
         yield f"SQLite files, each copied together with its journals: {listed(databases, len(databases))}"
     yield "files are copied while in use, so those of another database, such as Redis, may be inconsistent"
-    for place in private_parents.exposed(plan.survey, plan.record):
-        yield f"unlike on the source, all users can reach {place.location}; to prevent that, close a folder above it"
+    for mount in private_parents.exposed(plan.survey, plan.record):
+        yield f"unlike on the source, all users can reach {mount.location}; to prevent that, close a folder above it"
     if plan.survey.images:
         yield f"get the images of {', '.join(each.service for each in plan.survey.images)}"
 
 
-def verify(plan: SyncPlan, lines: Override, limit: MountLimits) -> None:
-    """After the copy: raise `HaopError` unless Compose would mount what was copied."""
-    site = Site.of(lines.project)
+def verify(plan: SyncPlan, override: Override, limits: MountLimits) -> None:
+    """Raise `HaopError` unless Compose, reading the synced files, would mount the synced locations."""
+    site = Site.of(override.project)
     try:
-        stack = without_override.declarations(lines)
+        stack = without_override.declarations(override)
     except CommandFailed as error:
         hint = "provide the file or variable that it needs; then: haop follow"
         raise HaopError(f"Compose cannot read the copy in {site.folder}: {error.message}", hint=hint) from error
@@ -177,18 +181,21 @@ def verify(plan: SyncPlan, lines: Override, limit: MountLimits) -> None:
     for mount in (each.mount for each in plan.survey.places):
         if mount.name in planned and (source := own.get(_key(mount))):
             location = site.real(source)
-            if limit.bound.get(location, location) != planned[mount.name]:
+            if limits.bound.get(location, location) != planned[mount.name]:
                 message = (
                     f"{mount.name} was copied to {planned[mount.name]}, but {mount.service} would mount {location}"
                 )
                 raise HaopError(message, hint="copy it there: haop follow --files")
 
 
-def _own_sources(lines: Override) -> dict[tuple[str, str], str]:
-    """Files that are here already decide: the user may have changed a path in them."""
-    if any(map(os.path.exists, override_file.compose_files(lines))):
-        with suppress(CommandFailed):  # the copy completes them
-            own = without_override.declarations(lines)
+def _local_sources(override: Override) -> dict[tuple[str, str], str]:
+    """Return the source of each mount in this machine's Compose files, by service and target.
+
+    Files that are here already decide: the user may have changed a path in them.
+    """
+    if any(map(os.path.exists, override_file.compose_files(override))):
+        with suppress(CommandFailed):  # the file sync completes them
+            own = without_override.declarations(override)
             return {_key(each): each.source for each in own.mounts if each.source}
     return {}
 
@@ -197,16 +204,19 @@ def _key(mount: DeclaredMount) -> tuple[str, str]:
     return mount.service, mount.target
 
 
-def _location(found: DataMount, own: Mapping[tuple[str, str], str], site: Site, limit: MountLimits) -> str:
+def _location(found: DataMount, own: Mapping[tuple[str, str], str], site: Site, limits: MountLimits) -> str:
     source = own.get(_key(found.mount), found.mount.source)
     if source == found.mount.source and source.startswith("./") and not os.path.lexists(site.locate(source)):
         source = found.leads_to
     location = site.real(source)
-    return limit.bound.get(location, location)
+    return limits.bound.get(location, location)
 
 
 def _maps_operator(found: DataMount, survey: Survey, earlier: SyncedMounts | None) -> bool:
-    """A service has the same user on both machines, and must keep its files. The roles may be exchanged later."""
+    """Return whether a mount's files of the source's operator shall belong to this machine's operator.
+
+    A service has the same user on both machines, and must keep its files. The roles may be exchanged later.
+    """
     if found.mount.name == COMPOSE_FOLDER:  # haop and Compose must be able to use it
         return True
     for each in earlier.places if earlier else ():

@@ -13,13 +13,16 @@ from haop.file_sync.survey import Survey
 
 def create(survey: Survey, record: SyncedMounts, image: str) -> None:
     """Create the missing parents of the source's private folders, for the operator alone."""
-    for place in _unprotected(survey, record):
-        if not os.path.lexists(parent := Path(place.location).parent):
+    for mount in _unprotected(survey, record):
+        if not os.path.lexists(parent := Path(mount.location).parent):
             file_workers.create_private_folder(Containers("", None), image, str(parent), record.user, record.group)
 
 
 def exposed(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:
-    """The source's private folders whose parents exist on this machine, and are open. haop does not change those."""
+    """Return the source's private mounts whose parent folders exist on this machine, and are open to all users.
+
+    haop does not change existing folders.
+    """
     return [each for each in _unprotected(survey, record) if os.path.lexists(Path(each.location).parent)]
 
 

@@ -1,6 +1,6 @@
-"""What the parts of the copy tell each other.
+"""The messages and settings that the processes of the file sync exchange.
 
-For a round the follower asks the source's link for `files`. The guard there starts the daemon, answers with
+For a sync the follower asks the source's link for `files`. The guard there starts the daemon, answers with
 `SourceDaemon`, and removes the daemon when that connection ends or falls silent. Each connection that asks for `rsync`
 reaches it.
 """
@@ -12,16 +12,18 @@ from typing import Self
 
 from haop.file_sync import sync_status
 
-LAST = "last-"  # begins that word if a promotion follows the round
+LAST = "last-"  # begins the token in `SYNC_REQUEST` if a promotion follows the sync
 DAEMON_PORT = 8873  # on the loopback interface of the source's link
 BEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0
 STORE = "/store"  # the follower's volume for kept files
 TASK = "task.json"  # in it
-PARTIAL = ".haop-partial"  # in a place on the follower, while files arrive
+PARTIAL = ".haop-partial"  # in a mount on the follower, while files arrive
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Module:
+    """A mount as a module of the source's rsync daemon."""
+
     index: int
     hidden: tuple[str, ...]  # the follower must not take these for deleted
 
@@ -53,30 +55,32 @@ class Inherited:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceDaemon:
+    """The source's answer to a request for files, which describes its running rsync daemon."""
+
     at: float
     user: int  # its operator
     group: int
-    modules: Mapping[str, Module | None]  # by the names of the places; None: the source excludes it
+    modules: Mapping[str, Module | None]  # by the names of the mounts; None: the source excludes it
     inherited: Inherited | None = None
     acknowledged: tuple[float, ...] = ()  # the times of held deletions that may be carried out
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ContainerMount:
-    """A place in a container."""
+    """A synced mount as a container of the file sync sees it."""
 
     name: str
     location: str
     path: str
-    mount: str  # the location that Docker mounts for it: its own, or that of a place around it
+    mount: str  # the location that Docker mounts for it: its own, or that of a mount around it
     mount_point: str
     maps_operator: bool
-    skipped: tuple[str, ...]  # relative paths: private ones, and other places
+    skipped: tuple[str, ...]  # relative paths: private ones, and other mounts
     excluded: tuple[str, ...]  # patterns of the user
 
     @property
     def hidden(self) -> tuple[str, ...]:
-        """As patterns of rsync, relative to the place."""
+        """The paths that are not synced, as patterns of rsync relative to the mount."""
         return (PARTIAL, *map(_literal, self.skipped), *self.excluded)
 
 
@@ -89,15 +93,17 @@ class SyncTask:
     term: int
     user: int
     group: int
-    places: tuple[ContainerMount, ...]
+    places: tuple[ContainerMount, ...]  # the mounts; the names of these fields are stored in `TASK`
     served_term: int | None  # the last one in which this machine was the source
-    served_since: float  # it tells that term from one of an earlier relation
-    lines_file: str  # the path on this machine
-    lines: str
+    served_since: float  # it tells that term from one of an earlier pairing
+    lines_file: str  # the path of the override's file on this machine
+    lines: str  # the text of the override
 
 
 def _literal(path: str) -> str:
-    r"""In a pattern of rsync a backslash escapes only if there is a wildcard.
+    r"""Return the rsync pattern that matches exactly this path.
+
+    In a pattern of rsync a backslash escapes only if there is a wildcard.
 
     >>> print(_literal(r"a\b"), _literal(r"a\b[1]"))
     a\b a\\b\[1]

@@ -32,63 +32,65 @@ from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger("haop.follow")
 _PAUSE_SECONDS, _RETRY_SECONDS, _POLL_SECONDS, _PROGRESS_SECONDS = 30.0, 5.0, 0.1, 2.0
-_LIFE_SECONDS = 600.0  # Docker mounts the places anew at each start, so a replaced folder or a new disk is noticed
+_LIFE_SECONDS = 600.0  # Docker mounts the mounts anew at each start, so a replaced folder or a new disk is noticed
 
 
 class Receiver:
+    """Syncs the follower's mounts in a loop, and publishes the status."""
+
     def __init__(self, task: SyncTask, records: Path, store: Store) -> None:
         self._task, self._records, self._store = task, records, store
         self._state = sync_status.resumed(records, task.term)
         self._noted_at = 0.0
 
     def run(self, certificate: str) -> None:
-        """Until it is time for a restart, or the relation has changed."""
+        """Sync repeatedly, until the container is due for a restart or the pairing has changed."""
         peer, end = Endpoint(self._task.host, self._task.port), time.monotonic() + _LIFE_SECONDS
         url = tunnel.start(peer, channel.tls(self._records, certificate, is_server=False))
-        for place in self._task.places:
-            with suppress(HaopError, OSError):  # the round reports it
-                MountSync(self._task, place, self._store, self._note).recover()
-        while _certificate(self._records) == certificate:
+        for mount in self._task.places:
+            with suppress(HaopError, OSError):  # the sync reports it
+                MountSync(self._task, mount, self._store, self._report_progress).recover()
+        while _source_certificate(self._records) == certificate:
             request, begun = self._request(), time.time()
             if time.monotonic() > end and request == self._state.answered:
                 return
             try:
-                with tunnel.daemon(self._records, peer) as served:
-                    self.sync(url, served, begun, is_last=request.startswith(LAST) and request != self._state.answered)
+                with tunnel.daemon(self._records, peer) as daemon:
+                    self.sync(url, daemon, begun, is_last=request.startswith(LAST) and request != self._state.answered)
             except HaopError as error:
                 self._publish(obstacle=Obstacle.SOURCE, problem=error.message)
             self._publish(answered=request, work="", set_aside=self._store.set_aside())
             self._pause()
 
-    def sync(self, url: str, served: SourceDaemon, begun: float, *, is_last: bool) -> None:
-        """One round. A place that fails does not keep the others from being copied."""
+    def sync(self, url: str, daemon: SourceDaemon, begun: float, *, is_last: bool) -> None:
+        """Sync each mount once, and publish the result. A mount that fails does not stop the others."""
         if self._state.obstacle is Obstacle.SOURCE:
             self._publish(obstacle=None, problem=None)
         # Not while the source is away: the kept files may be all that is left.
         with tolerated("kept files were not removed", OSError):
             self._store.expire(begun)
-        result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": served.at}
-        served = replace(served, acknowledged=(*served.acknowledged, *sync_status.acknowledged(self._records)))
+        result: dict[str, Any] = {"obstacle": None, "problem": None, "copied_at": begun, "source_time": daemon.at}
+        daemon = replace(daemon, acknowledged=(*daemon.acknowledged, *sync_status.acknowledged(self._records)))
         found, hidden, busy = {}, {}, []
-        for place in self._task.places:
-            update = MountSync(self._task, place, self._store, self._note)
+        for mount in self._task.places:
+            mount_sync = MountSync(self._task, mount, self._store, self._report_progress)
             try:
-                update.run(url, served, is_last=is_last)
+                mount_sync.run(url, daemon, is_last=is_last)
             except (HaopError, OSError) as error:
                 obstacle = Obstacle.DISK if isinstance(error, NoRoom) else Obstacle.OTHER
-                result = {"obstacle": obstacle, "problem": _printable(f"{place.name}: {error}")}
-            if update.found:
-                found[place.name] = update.found
-            if update.hidden:
-                hidden[place.name] = update.hidden
-            busy += [_printable(f"{place.name}/{path}") for path in update.busy]
-        result["held"] = tuple(self._held(found))
-        # A failed round may not have tried the files again.
+                result = {"obstacle": obstacle, "problem": _printable(f"{mount.name}: {error}")}
+            if mount_sync.found:
+                found[mount.name] = mount_sync.found
+            if mount_sync.hidden:
+                hidden[mount.name] = mount_sync.hidden
+            busy += [_printable(f"{mount.name}/{path}") for path in mount_sync.busy]
+        result["held"] = tuple(self._held_deletions(found))
+        # A failed sync may not have tried the files again.
         earlier = self._state.busy if result["obstacle"] else {}
         result["busy"] = {**earlier, **{path: self._state.busy.get(path, begun) for path in busy}}
         if not result["obstacle"]:
             result["hidden"] = hidden
-        if len(found) == len(self._task.places):  # else what the last round has found still holds
+        if len(found) == len(self._task.places):  # else what the last sync has found still holds
             edited = [f"{name}/{path}" for name, each in found.items() for path in each.edited]
             edited += [f"{name}/{path}" for name, each in found.items() for path in each.added]
             with tolerated("the names of the edited files were not recorded", OSError):
@@ -103,12 +105,12 @@ class Receiver:
             }
         self._publish(**result)
 
-    def _held(self, found: Mapping[str, Differences]) -> Iterator[HeldDeletion]:
-        for place in self._task.places:
-            if not (compared := found.get(place.name)):
-                yield from (each for each in self._state.held if each.place == place.name)
+    def _held_deletions(self, found: Mapping[str, Differences]) -> Iterator[HeldDeletion]:
+        for mount in self._task.places:
+            if not (compared := found.get(mount.name)):
+                yield from (each for each in self._state.held if each.place == mount.name)
             elif compared.held:
-                yield HeldDeletion(place=place.name, path=place.path, files=compared.held, at=compared.held_at)
+                yield HeldDeletion(place=mount.name, path=mount.path, files=compared.held, at=compared.held_at)
 
     def _pause(self) -> None:
         seconds = _RETRY_SECONDS if self._state.obstacle is Obstacle.SOURCE else _PAUSE_SECONDS
@@ -119,7 +121,7 @@ class Receiver:
     def _request(self) -> str:
         return SYNC_REQUEST.read_if_intact(self._records) or ""
 
-    def _note(self, work: str) -> None:
+    def _report_progress(self, work: str) -> None:
         if time.monotonic() - self._noted_at > _PROGRESS_SECONDS:
             self._publish(work=work, advanced_at=time.time())
 
@@ -132,10 +134,10 @@ class Receiver:
         self._noted_at = time.monotonic()
 
 
-def _certificate(records: Path) -> str | None:
-    """That of the source; None unless this machine follows."""
-    own = pairing.read(records) if pairing.stage_of(records) is Stage.FOLLOWER else None
-    return own.peer_certificate if own and not own.is_ended else None
+def _source_certificate(records: Path) -> str | None:
+    """Return the source's certificate; None unless this machine is a follower."""
+    paired = pairing.read(records) if pairing.stage_of(records) is Stage.FOLLOWER else None
+    return paired.peer_certificate if paired and not paired.is_ended else None
 
 
 def _printable(name: str) -> str:
@@ -146,5 +148,5 @@ def main() -> None:
     logging.basicConfig(format="%(asctime)s UTC %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     records, task = Path(RECORDS), Path(STORE, TASK)
-    if task.exists() and (certificate := _certificate(records)):
+    if task.exists() and (certificate := _source_certificate(records)):
         Receiver(converted(json.loads(task.read_bytes()), SyncTask), records, Store(Path(STORE))).run(certificate)

@@ -1,4 +1,4 @@
-"""Makes a machine's record of places, and keeps it true when the folder is renamed or backups get another path."""
+"""Makes a machine's record of mounts, and keeps it true when the folder is renamed or backups get another path."""
 
 import os
 from collections.abc import Collection, Iterable, Mapping
@@ -18,6 +18,7 @@ _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 
 
 def synced_mount(mount: DeclaredMount, location: str, site: Site, *, maps_operator: bool) -> SyncedMount:
+    """Return the record of a declared mount at a location, with Compose's labels if it is the project's volume."""
     if location.startswith("/"):
         return SyncedMount(name=mount.name, location=location, maps_operator=maps_operator)
     labels = {} if mount.is_external else {_PROJECT: site.project, _KEY: mount.name}
@@ -27,20 +28,20 @@ def synced_mount(mount: DeclaredMount, location: str, site: Site, *, maps_operat
 def new_record(
     found: Collection[SyncedMount],
     chosen: Collection[str],
-    limit: MountLimits,
+    limits: MountLimits,
     declined: Iterable[str],
     surveyed: Survey,
 ) -> SyncedMounts:
-    """With the chosen places. The others must not be copied as a part of those."""
+    """Return a record of the chosen mounts, in which the other mounts inside them are private."""
     taken = tuple(each for each in found if each.name in chosen)
     locations = [each.location for each in taken]
-    private = limit.private(locations) | mount_limits.inside((each.location for each in found), locations)
+    private = limits.private(locations) | mount_limits.inside((each.location for each in found), locations)
     return SyncedMounts(
         places=taken,
         user=os.geteuid(),
         group=os.getegid(),
         private=tuple(sorted(private)),
-        folder=limit.folder,
+        folder=limits.folder,
         declined=tuple(declined),
         images={each.service: each.name for each in surveyed.images},
     )
@@ -49,7 +50,9 @@ def new_record(
 def source_record(
     project: Project, found: Survey | None, chosen: Mapping[str, bool], declined: Iterable[str] = ()
 ) -> SyncedMounts:
-    """`chosen` has the names that the follower asks for, each with `maps_operator`.
+    """Return the source's record of the mounts that the follower has chosen.
+
+    `chosen` has the names that the follower asks for, each with `maps_operator`.
 
     Raises:
         Refused: this machine does not offer one of them.
@@ -66,23 +69,26 @@ def source_record(
 
 
 def refresh(project: Project) -> None:
-    """It reads no Compose file: on a follower those come from the other machine, which must not move a place."""
+    """Update the record of synced mounts after the Compose folder or a private path has moved.
+
+    No Compose file is read: on a follower those come from the other machine, which must not move a mount.
+    """
     adoption = survey.completed_adoption(project)
     if not ((before := SYNCED_MOUNTS.read(project)) and adoption and adoption.override):
         return
-    limit, name = survey.limits(project.root, project.spec, adoption), adoption.override.project.name
-    relocated = (_relocated(each, before.folder, limit.folder, name) for each in before.places)
-    allowed = tuple(each for each in relocated if not limit.why_not(each.location))
-    private = {moved_path(each, before.folder, limit.folder) for each in before.private}
-    private |= limit.private([each.location for each in allowed])
-    after = replace(before, places=allowed, private=tuple(sorted(private)), folder=limit.folder)
+    limits, name = survey.limits(project.root, project.spec, adoption), adoption.override.project.name
+    relocated = (_relocated(each, before.folder, limits.folder, name) for each in before.places)
+    allowed = tuple(each for each in relocated if not limits.why_not(each.location))
+    private = {moved_path(each, before.folder, limits.folder) for each in before.private}
+    private |= limits.private([each.location for each in allowed])
+    after = replace(before, places=allowed, private=tuple(sorted(private)), folder=limits.folder)
     if after != before:
         SYNCED_MOUNTS.write(project, after)
 
 
-def _relocated(known: SyncedMount, old: str, new: str, project: str) -> SyncedMount:
-    if not known.is_volume:
-        return replace(known, location=moved_path(known.location, old, new))
-    if known.location != f"{known.labels.get(_PROJECT)}_{known.name}":
-        return known
-    return replace(known, location=f"{project}_{known.name}", labels={**known.labels, _PROJECT: project})
+def _relocated(mount: SyncedMount, old: str, new: str, project: str) -> SyncedMount:
+    if not mount.is_volume:
+        return replace(mount, location=moved_path(mount.location, old, new))
+    if mount.location != f"{mount.labels.get(_PROJECT)}_{mount.name}":
+        return mount
+    return replace(mount, location=f"{project}_{mount.name}", labels={**mount.labels, _PROJECT: project})

@@ -10,7 +10,7 @@ from haop.state.record import Deleted, Entry, Kind, Record
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncedMount:
-    """One may lie in another; its files then belong to the inner one."""
+    """A folder or volume that is synced. If it lies in another mount, its files belong to the inner mount."""
 
     name: str  # the same on both machines: ".", "./uploads", "/srv/media", or a volume's key in the Compose file
     location: str  # on this machine: an absolute path without symbolic links, or Docker's name of a volume
@@ -24,21 +24,23 @@ class SyncedMount:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncedMounts:
-    places: tuple[SyncedMount, ...]
+    """The mounts that this machine syncs, and the paths in them that are left out."""
+
+    places: tuple[SyncedMount, ...]  # the mounts, under their stored name
     user: int  # this machine's operator
     group: int
-    private: tuple[str, ...]  # paths without symbolic links that are never copied, such as haop's folder
+    private: tuple[str, ...]  # paths without symbolic links that are never copied, such as the project folder
     folder: str = ""  # of the Compose project; it shows a rename
     declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
     # The name of each service's image. The guard reads no Compose file, and a job may have no container.
     images: Mapping[str, str] = field(default_factory=dict)
 
     def has(self, name: str, location: str) -> bool:
-        """Whether a mount was chosen before, under this name or as a part of another place."""
+        """Return whether a mount was chosen before, under this name or as a part of another mount."""
         return any(each.name == name for each in self.places) or self.includes(location)
 
     def includes(self, location: str) -> bool:
-        """Whether a volume or a folder is copied, as a place or as a part of one."""
+        """Return whether a volume or a folder is copied, as a mount or as a part of one."""
         if any(map(Path(location).is_relative_to, self.private)):
             return False
         return any(Path(location).is_relative_to(each.location) for each in self.places)

@@ -33,7 +33,7 @@ FOLDER = "folder"  # the version of each folder
 
 
 class Entry(NamedTuple):
-    """A line of the list."""
+    """One file in rsync's itemized list of differences."""
 
     path: str
     change: str  # as --itemize-changes prints it
@@ -46,12 +46,12 @@ class Entry(NamedTuple):
 
     @property
     def is_blocked(self) -> bool:
-        """The source has a file or a link, and the follower a folder with something that the copy leaves out."""
+        """Whether the source has a file or link where the follower has a folder with excluded files."""
         return self.change == _BLOCKED
 
     @property
     def is_folder(self) -> bool:
-        """On the source."""
+        """Whether the path is a folder on the source."""
         return self.change[1] == "d" and not self.is_deleted
 
     @property
@@ -76,53 +76,64 @@ class Entry(NamedTuple):
 
 
 def modified(found: os.stat_result) -> str:
+    """Return a file's modification time in the format of rsync's list."""
     return listed_time(found.st_mtime_ns // 10**9)
 
 
 def listed_time(seconds: float) -> str:
-    """A time as rsync's list has it; such texts sort by time."""
+    """Format a time as rsync's list does; such texts sort by time."""
     return time.strftime("%Y/%m/%d-%H:%M:%S", time.gmtime(seconds))
 
 
 @dataclass(slots=True)
 class Client:
-    """For one place. A file that fails does not keep the others from being copied; `failures` has rsync's words."""
+    """Runs rsync for one mount. A file that fails does not stop the others; `failures` has rsync's messages."""
 
     url: str
     options: Sequence[str]
     scratch: Path
     failures: list[str] = field(default_factory=list)
 
-    def compare(self, folder: Path, note: Callable[[Entry], None]) -> None:
-        """Pass on each file of either side."""
-        self._list(("--recursive", "--delete"), folder, note)
+    def compare(self, folder: Path, on_entry: Callable[[Entry], None]) -> None:
+        """Compare a folder with the source, and call `on_entry` for each file of either side."""
+        self._list(("--recursive", "--delete"), folder, on_entry)
 
     def compare_files(self, paths: Collection[str], folder: Path, *options: str) -> list[Entry]:
-        """The entries of those paths that the source still has."""
+        """Compare some files with the source, and return an entry for each file that the source still has."""
         entries: list[Entry] = []
         if paths:
-            with _chosen(paths, self.scratch) as chosen:
-                self._list((*options, *chosen), folder, entries.append)
+            with _files_from(paths, self.scratch) as files_from:
+                self._list((*options, *files_from), folder, entries.append)
         return [entry for entry in entries if not entry.is_folder]
 
     def compare_checksums(self, files: Collection[Entry], folder: Path) -> list[Entry]:
-        """As `compare_files`, by content. rsync sends nothing while it reads, so the time limit must grow."""
+        """Compare files with the source by content, and return their entries.
+
+        rsync sends nothing while it reads, so the time limit grows with the files.
+        """
         seconds = _SILENT_SECONDS + sum(each.size for each in files) // _CHECKSUM_BYTES + len(files) // _CHECKSUM_FILES
         return self.compare_files([each.path for each in files], folder, "--checksum", f"--timeout={seconds}")
 
     def fetch(
-        self, paths: Collection[str], folder: Path, partial: Path, note: Callable[[int], None], *options: str
+        self, paths: Collection[str], folder: Path, partial: Path, on_progress: Callable[[int], None], *options: str
     ) -> None:
-        """`note` gets the bytes so far, at least every second while they arrive; it may raise to end the transfer."""
+        """Fetch files from the source into a folder.
+
+        `on_progress` gets the bytes so far, at least every second while they arrive; it may raise to end the transfer.
+        """
         if paths:
-            with _chosen(paths, self.scratch) as chosen:
-                self._run((f"--temp-dir={partial}", "--info=progress2", *options, *chosen), folder, _progress(note))
+            with _files_from(paths, self.scratch) as files_from:
+                self._run(
+                    (f"--temp-dir={partial}", "--info=progress2", *options, *files_from),
+                    folder,
+                    _progress_parser(on_progress),
+                )
 
     @contextmanager
     def staged(self, paths: Collection[str]) -> Iterator[dict[str, Path]]:
         """Fetch files to the scratch folder; yields the regular ones that have arrived."""
         folder = self.scratch / _STAGED
-        shutil.rmtree(folder, ignore_errors=True)  # of a round that was killed
+        shutil.rmtree(folder, ignore_errors=True)  # of a sync that was killed
         folder.mkdir()
         try:
             self.fetch(paths, folder, folder, lambda _done: disk_space.require(folder))
@@ -131,26 +142,27 @@ class Client:
             shutil.rmtree(folder)
 
     def unstage(self, paths: Collection[str], folder: Path, partial: Path) -> None:
+        """Copy files that `staged` has fetched into a folder."""
         if paths:
-            with _chosen(paths, self.scratch) as options:
+            with _files_from(paths, self.scratch) as options:
                 argv = ("rsync", *_ATTRIBUTES, f"--temp-dir={partial}", *options)
                 programs.watch((*argv, f"{self.scratch / _STAGED}/", f"{folder}/"), lambda _line: None)
 
     def fetch_attributes(self, folder: Path, *, owner_stays: bool) -> None:
-        """The owner, group and mode of the place itself."""
+        """Fetch the owner, group and mode of the mount itself."""
         options = ("--no-owner", "--chmod=Du+rwx") if owner_stays else ()
         self._run(("--dirs", "--exclude=*", *options), folder, lambda _line: None)
 
-    def _list(self, options: Sequence[str], folder: Path, note: Callable[[Entry], None]) -> None:
+    def _list(self, options: Sequence[str], folder: Path, on_entry: Callable[[Entry], None]) -> None:
         blocked = []
 
         def read(line: str) -> None:
             if line[0] == "|":
                 change, size, at, name = line[1:-1].split("|", 3)
-                note(Entry(_unescaped(name).rstrip("/"), change, int(size), at))
+                on_entry(Entry(_unescaped(name).rstrip("/"), change, int(size), at))
             elif found := _IN_THE_WAY.match(line):
                 blocked.append(found[1])
-                note(Entry(_unescaped(found[1]), _BLOCKED, 0, ""))
+                on_entry(Entry(_unescaped(found[1]), _BLOCKED, 0, ""))
 
         self._run((*_LISTING, *options), folder, read)
         if blocked:  # any other failure has words of its own
@@ -179,28 +191,29 @@ class Client:
 
 
 def arrived(paths: Collection[str], folder: Path) -> dict[str, Path]:
-    """The regular files that a fetch of these paths has put into an empty folder."""
+    """Return the regular files that a fetch of these paths has put into an empty folder."""
     files = {path: folder / path for path in paths}
     return {path: file for path, file in files.items() if os.path.isfile(file) and file.resolve() == file}  # noqa: PTH113 - it never raises
 
 
-def copy(paths: Collection[str], folder: Path, target: Path, scratch: Path, note: Callable[[int], None]) -> None:
+def copy(paths: Collection[str], folder: Path, target: Path, scratch: Path, on_progress: Callable[[int], None]) -> None:
     """Copy some files of a folder on this machine, durably."""
     if paths:
         target.mkdir(parents=True, exist_ok=True)
-        with _chosen(paths, scratch) as options:
+        with _files_from(paths, scratch) as options:
             argv = ("rsync", *_ATTRIBUTES, "--info=progress2", *options, f"{folder}/", f"{target}/")
-            programs.watch(argv, _progress(note))
+            programs.watch(argv, _progress_parser(on_progress))
         flush(target)
 
 
 def flush(folder: Path) -> None:
-    """Once for all files: to flush each would take hours for a first copy."""
+    """Flush the whole file system of a folder: to flush each file would take hours for a first sync."""
     programs.watch(("sync", "--file-system", str(folder)), lambda _line: None)
 
 
 @contextmanager
-def _chosen(paths: Collection[str], scratch: Path) -> Iterator[tuple[str, ...]]:
+def _files_from(paths: Collection[str], scratch: Path) -> Iterator[tuple[str, ...]]:
+    """Write the paths to a temporary list, and yield the options that limit rsync to that list."""
     file = scratch / "chosen"
     file.write_bytes(b"".join(b"/" + os.fsencode(path) + b"\0" for path in paths))  # else `#` begins a comment
     try:
@@ -209,10 +222,10 @@ def _chosen(paths: Collection[str], scratch: Path) -> Iterator[tuple[str, ...]]:
         file.unlink()
 
 
-def _progress(note: Callable[[int], None]) -> Callable[[str], None]:
+def _progress_parser(on_progress: Callable[[int], None]) -> Callable[[str], None]:
     def read(line: str) -> None:
         if found := _PROGRESS.match(line):
-            note(int(found[1].replace(",", "")))
+            on_progress(int(found[1].replace(",", "")))
 
     return read
 

@@ -9,7 +9,7 @@ import os
 import sys
 from pathlib import Path
 
-# The chroot confines each session to its place, also if the application turns a folder into a link meanwhile.
+# The chroot confines each session to its mount, also if the application turns a folder into a link meanwhile.
 _SETTINGS = """
 use chroot = yes
 read only = yes
@@ -24,7 +24,10 @@ log file = /dev/null
 
 
 def configure(private: Path, modules: list[tuple[str | None, list[str]]]) -> Path:
-    """A missing folder is served as an empty one, and one behind a symbolic link not at all."""
+    """Write `rsyncd.conf` into the folder `private`, and return its path.
+
+    A missing folder is served as an empty one, and one behind a symbolic link not at all.
+    """
     (empty := private / "empty").mkdir()
     text = _SETTINGS
     for index, (folder, hidden) in enumerate(modules):

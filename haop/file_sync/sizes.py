@@ -1,4 +1,4 @@
-"""Measures places in a container, because only root may be able to read them."""
+"""Measures mounts in a container, because only root may be able to read them."""
 
 import os
 import re
@@ -45,25 +45,25 @@ class Size:
         return self.bytes + self.files * _BLOCK
 
 
-def measure(places: SyncedMounts, exclude: Collection[str], image: str) -> dict[str, Size]:
-    """What the copy includes of each place, by name. A missing place is empty, and is not created."""
+def measure(synced: SyncedMounts, exclude: Collection[str], image: str) -> dict[str, Size]:
+    """Return the size of each mount's synced files, by name. A missing mount is empty, and is not created."""
     client = Containers("", None).client
-    found = {place.name: Size() for place in places.places}
-    names, mounts, script = [], [], [_FUNCTION]
-    for number, place in enumerate(places.places):
-        exists = volumes.exists(client, place.location) if place.is_volume else _may_exist(place.location)
+    found = {mount.name: Size() for mount in synced.places}
+    names, docker_mounts, script = [], [], [_FUNCTION]
+    for number, mount in enumerate(synced.places):
+        exists = volumes.exists(client, mount.location) if mount.is_volume else _may_exist(mount.location)
         if not exists:
             continue
-        source = place.location if place.is_volume else nearest_visible(place.location)
-        kind = "volume" if place.is_volume else "bind"
-        mounts.append({"Type": kind, "Source": source, "Target": f"/places/{number}", "ReadOnly": True})
-        path = str(PurePosixPath(f"/places/{number}", os.path.relpath(place.location, source)))
-        script.append(shlex.join(["measure", path, *_pruned(path, place, places, exclude)]))
-        names.append(place.name)
+        source = mount.location if mount.is_volume else nearest_visible(mount.location)
+        kind = "volume" if mount.is_volume else "bind"
+        docker_mounts.append({"Type": kind, "Source": source, "Target": f"/places/{number}", "ReadOnly": True})
+        path = str(PurePosixPath(f"/places/{number}", os.path.relpath(mount.location, source)))
+        script.append(shlex.join(["measure", path, *_prune_arguments(path, mount, synced, exclude)]))
+        names.append(mount.name)
     if not names:
         return found
     host = {
-        "mounts": mounts,
+        "mounts": docker_mounts,
         "cap_drop": ["ALL"],
         "cap_add": ["DAC_OVERRIDE"],
         "security_opt": ["no-new-privileges:true", "label:disable"],
@@ -81,7 +81,7 @@ def measure(places: SyncedMounts, exclude: Collection[str], image: str) -> dict[
 
 
 def nearest_visible(path: str) -> str:
-    """The path, or the nearest folder above it that exists for this user."""
+    """Return the path, or the nearest folder above it that exists for this user."""
     return str(next(filter(os.path.exists, (Path(path), *Path(path).parents))))
 
 
@@ -90,10 +90,11 @@ def _may_exist(path: str) -> bool:
     return visible == path or not os.access(visible, os.X_OK)
 
 
-def _pruned(path: str, place: SyncedMount, places: SyncedMounts, exclude: Collection[str]) -> Iterator[str]:
-    inner = (*places.private, *(each.location for each in places.places))
-    patterns = [_literal(os.path.relpath(each, place.location)) for each in inner if is_below(each, place.location)]
-    for pattern in (*patterns, *excluded_in(place.name, exclude)):
+def _prune_arguments(path: str, mount: SyncedMount, synced: SyncedMounts, exclude: Collection[str]) -> Iterator[str]:
+    """Yield the arguments with which `find` skips the private, inner and excluded paths of a mount."""
+    inner = (*synced.private, *(each.location for each in synced.places))
+    patterns = [_literal(os.path.relpath(each, mount.location)) for each in inner if is_below(each, mount.location)]
+    for pattern in (*patterns, *excluded_in(mount.name, exclude)):
         yield from ("-path", f"{_literal(path)}/{pattern}", "-prune", "-o")
 
 

@@ -21,7 +21,7 @@ _LEAST_PAGE = 512
 
 
 def files_of(database: str) -> list[str]:
-    """The path of a database, and then the paths that its journals would have."""
+    """Return the path of a database, and then the paths that its journals would have."""
     return [database, *(database + suffix for suffix in _JOURNALS)]
 
 
@@ -37,23 +37,31 @@ def grouped(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) ->
     members = {*journals, *(each.entry.path for group in journals.values() for each in group)}
     result = [each for each in changes if each.entry.path not in members]
     for database, group in journals.items():
-        own = by_path.get(database)
-        # Even a SELECT on this machine moves the source's WAL into the file. That must not end the copy.
-        if own and own.fate is Fate.STAYS and not own.entry.is_deleted and manifest.version(database + _WAL):
-            own = replace(own, fate=Fate.SET_ASIDE)
-        result += _together(database, own, group, local)
+        database_change = by_path.get(database)
+        # Even a SELECT on this machine moves the source's WAL into the file. That must not end the file sync.
+        if (
+            database_change
+            and database_change.fate is Fate.STAYS
+            and not database_change.entry.is_deleted
+            and manifest.version(database + _WAL)
+        ):
+            database_change = replace(database_change, fate=Fate.SET_ASIDE)
+        result += _combine_changes(database, database_change, group, local)
     return result
 
 
 def among_new(changes: Sequence[Change], local: LocalFiles) -> list[Change]:
-    """The databases that have just arrived as plain files, as changes again. Only their content could tell."""
+    """Return a change for each SQLite database that has just arrived as a plain file.
+
+    Only the content shows that a new file is a database.
+    """
     new = (each for each in changes if not (each.present_size or each.is_database or each.entry.size % _LEAST_PAGE))
     found = (each.entry for each in new if _has_header(each.entry.path, local))
     return [Change(entry, Fate.DROPPED, local.version(entry.path), is_database=True) for entry in found]
 
 
 def is_intact(database: Path) -> bool:
-    """Whether SQLite finds no damage in a database file without its journals."""
+    """Return whether SQLite finds no damage in a database file without its journals."""
     uri = f"{database.as_uri()}?immutable=1"
     for check in ("integrity_check", "quick_check"):  # the first one needs the application's functions
         with suppress(sqlite3.Error, UnicodeError), closing(sqlite3.connect(uri, uri=True)) as connection:
@@ -76,7 +84,7 @@ def install(database: str, staged: Mapping[str, Path], local: LocalFiles) -> Non
 
 
 def _database_of(path: str, changes: Mapping[str, Change], local: LocalFiles) -> str | None:
-    """The database whose journal this file is. An encrypted database has no header, so the names decide."""
+    """Return the database whose journal this file is. An encrypted database has no header, so the names decide."""
     if not path.endswith(_JOURNALS):
         return None
     database = path.rpartition("-")[0]
@@ -87,7 +95,7 @@ def _database_of(path: str, changes: Mapping[str, Change], local: LocalFiles) ->
 
 
 def _is_file(path: str, changes: Mapping[str, Change], local: LocalFiles) -> bool:
-    """Whether the path is a regular file on one machine, and nothing else on the other."""
+    """Return whether the path is a regular file on one machine, and nothing else on the other."""
     present, change = local.status(path), changes.get(path)
     if change and not (change.entry.is_file or change.entry.is_deleted):
         return False
@@ -101,7 +109,10 @@ def _has_header(path: str, local: LocalFiles) -> bool:
         return file.read(len(_HEADER)) == _HEADER
 
 
-def _together(path: str, database: Change | None, journals: Sequence[Change], local: LocalFiles) -> Iterator[Change]:
+def _combine_changes(
+    path: str, database: Change | None, journals: Sequence[Change], local: LocalFiles
+) -> Iterator[Change]:
+    """Yield one change for a database and its journals; one for each file if the database stays or is deleted."""
     members = [database, *journals] if database else journals
     # A reader leaves an index and an empty WAL, and neither has a commit.
     fates = {each.fate for each in members if each.present_size and not each.entry.path.endswith(_INDEX)}

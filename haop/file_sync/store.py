@@ -1,4 +1,4 @@
-"""The follower's volume: the files that the copy has replaced or deleted, and a list of those that it has written."""
+"""The follower's volume: the files that a sync has replaced or deleted, and a manifest of the synced files."""
 
 import hashlib
 import os
@@ -15,7 +15,7 @@ from haop.file_sync.synced_mounts import KEPT_DAYS
 KEPT, SET_ASIDE = "kept", "set-aside"  # only the first expires
 ARRIVING = "arriving"  # in place of a version, while rsync may replace the file
 DAY_SECONDS = 86400
-# A log changes in each round, and all its versions would fill the disk.
+# A log changes in each sync, and all its versions would fill the disk.
 _VERSIONS_A_DAY, _BYTES_A_DAY = 10, 10 * 2**20
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS files (path BLOB PRIMARY KEY, version TEXT) WITHOUT ROWID;
@@ -44,17 +44,18 @@ class Fact(StrEnum):
 
 
 class Manifest:
-    """The version of each file of a place as the source had it. Any other version was made on this machine."""
+    """The version of each file of a mount as the source had it. Any other version was made on this machine."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
 
     @property
     def is_complete(self) -> bool:
-        """False until the first round has ended."""
+        """Whether the first sync of the mount has ended."""
         return bool(self._database.execute("PRAGMA user_version").fetchone()[0])
 
     def complete(self) -> None:
+        """Record that the first sync has ended."""
         if not self.is_complete:
             self._database.execute("PRAGMA user_version = 1")
 
@@ -63,6 +64,7 @@ class Manifest:
         return row[0] if row else None
 
     def put(self, path: str, version: str | None) -> None:
+        """Record the version of a file; None forgets the file."""
         if version:
             self._database.execute(_PUT, (os.fsencode(path), version))
         else:
@@ -75,21 +77,24 @@ class Manifest:
         self.commit()
 
     def arriving(self) -> list[str]:
+        """Return the files that `expect` has marked, and whose new version is not recorded yet."""
         rows = self._database.execute("SELECT path FROM files WHERE version = ?", [ARRIVING])
         return [os.fsdecode(path) for (path,) in rows]
 
     def has_enough_versions(self, path: str) -> bool:
+        """Return whether today's quota of kept versions of a file is used up."""
         query = "SELECT count(*), total(bytes) FROM replaced WHERE path = ? AND day = ?"
         count, size = self._database.execute(query, (os.fsencode(path), _today())).fetchone()
         return bool(count >= _VERSIONS_A_DAY or size >= _BYTES_A_DAY)
 
     def count_versions(self, sizes: Iterable[tuple[str, int]]) -> None:
+        """Count kept versions, each a path and a size, against today's quota."""
         self._database.execute("DELETE FROM replaced WHERE day <> ?", [_today()])
         rows = ((os.fsencode(path), _today(), size) for path, size in sizes)
         self._database.executemany("INSERT INTO replaced VALUES (?, ?, ?)", rows)
 
     def fact(self, name: Fact) -> float:
-        """The stored number, or 0."""
+        """Return the stored number, or 0."""
         row = self._database.execute("SELECT value FROM facts WHERE name = ?", [name]).fetchone()
         return row[0] if row else 0
 
@@ -98,10 +103,11 @@ class Manifest:
             self._database.execute("REPLACE INTO facts VALUES (?, ?)", (name, value))
 
     def held(self) -> set[str]:
-        """The files whose deletion was held back."""
+        """Return the files whose deletion was held back."""
         return {os.fsdecode(path) for (path,) in self._database.execute("SELECT path FROM held")}
 
     def hold(self, paths: set[str]) -> None:
+        """Replace the set of files whose deletion is held back."""
         if paths != self.held():
             self._database.execute("DELETE FROM held")
             self._database.executemany("INSERT INTO held VALUES (?)", ([os.fsencode(path)] for path in paths))
@@ -123,7 +129,10 @@ class Store:
 
     @contextmanager
     def manifest(self, location: str, served_since: float) -> Iterator[Manifest]:
-        """It begins anew after each time as the source, in which the application has changed the files."""
+        """Open the manifest of a mount, and commit it after the block.
+
+        The manifest begins anew after each time as the source, in which the application has changed the files.
+        """
         name = hashlib.sha256(os.fsencode(location)).hexdigest()[:16]
         path = self.folder / f"{name}-{served_since:f}.sqlite"
         for earlier in set(self.folder.glob(f"{name}-*.sqlite")) - {path}:
@@ -135,26 +144,28 @@ class Store:
                 database.commit()
         except sqlite3.DatabaseError as error:
             if error.sqlite_errorcode in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
-                path.unlink()  # a first round loses nothing
+                path.unlink()  # a first sync loses nothing
             raise OSError(f"the list of copied files: {error}") from error
 
     def new_folder(self, kind: str, location: str) -> Path:
-        """For the files that a round takes from a place; it is not created."""
+        """Return an unused path for the files that a sync removes from a mount; the folder is not created."""
         at = time.time()
-        while (self.folder / kind / _name(at)).exists():
+        while (self.folder / kind / _folder_name(at)).exists():
             at += 1
-        return self.folder / kind / _name(at) / location.lstrip("/")
+        return self.folder / kind / _folder_name(at) / location.lstrip("/")
 
     def expire(self, now: float) -> None:
+        """Delete the versions that were kept for more than `KEPT_DAYS`."""
         for folder in self.folder.glob(f"{KEPT}/*"):
-            if folder.name < _name(now - KEPT_DAYS * DAY_SECONDS):
+            if folder.name < _folder_name(now - KEPT_DAYS * DAY_SECONDS):
                 shutil.rmtree(folder)
 
     def set_aside(self) -> tuple[str, ...]:
+        """Return the folders with files that were set aside, the oldest first."""
         return tuple(sorted(map(str, self.folder.glob(f"{SET_ASIDE}/*"))))
 
 
-def _name(at: float) -> str:
+def _folder_name(at: float) -> str:
     return time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime(at))
 
 

@@ -1,4 +1,4 @@
-"""The guard's part of the copy: it keeps the follower's container running, and starts the source's for each round.
+"""The guard's job for the file sync: keeps the follower's container running, and starts the source's for each sync.
 
 The source's container is short-lived, so that it keeps no disk mounted, and sees a folder that was replaced.
 """
@@ -40,7 +40,7 @@ _CAPABILITIES = ("DAC_OVERRIDE", "SYS_CHROOT", "SETUID", "SETGID")
 
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:
-    """Run until the event is set."""
+    """Reconcile the receiver's container and serve requests for files, until the event is set or the pairing ends."""
     project, docker = cluster.project, cluster.runtime.containers(LINK)
     name = sync_status.container_name(project.spec.name)
     if not PAIRING.exists(project.records):
@@ -61,14 +61,17 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
                 if applied != [task] or (task and not file_workers.running_version(docker, name)):
                     containers.reconcile(cluster)
                     applied = [task]
-            if not path.exists():  # the relation has ended, or the home was lost
+            if not path.exists():  # the pairing has ended, or the state directory was lost
                 return
             with suppress(TimeoutError):
                 _serve(cluster, listener.accept()[0], listener)
 
 
 def _serve(cluster: Cluster, connection: socket.socket, listener: socket.socket) -> None:
-    """Until the follower's round ends, or it begins another. Nothing that it sends is interpreted."""
+    """Run the rsync daemon until the follower's sync ends, or the follower begins another.
+
+    Nothing that the follower sends is interpreted.
+    """
     with connection, suppress(OSError):
         try:
             connection.sendall(channel.line(asdict(_start_daemon(cluster))))
@@ -85,37 +88,37 @@ def _start_daemon(cluster: Cluster) -> SourceDaemon:
     project, docker = cluster.project, cluster.runtime.containers(LINK)
     if pairing.stage_of(project.records) not in {Stage.SOURCE, Stage.YIELDED}:
         raise Refused("the other machine does not take the writes")
-    if not (chosen := synced_mounts.active(project)):
+    if not (synced := synced_mounts.active(project)):
         raise Refused("the copy is off on the source")
-    mounted = container_mounts.current(project, chosen)
+    mounts = container_mounts.current(project, synced)
     # A volume by its folder: `docker compose down --volumes` could not remove one that a container has by its name.
     folders = {}
-    for place in mounted:
-        if folder := place.mount if place.mount.startswith("/") else file_workers.volume_folder(docker, place.mount):
-            folders[folder] = place.mount_point
+    for mount in mounts:
+        if folder := mount.mount if mount.mount.startswith("/") else file_workers.volume_folder(docker, mount.mount):
+            folders[folder] = mount.mount_point
     try:
-        _create(cluster, docker, mounted, folders)
+        _create_daemon(cluster, docker, mounts, folders)
     except HaopError:
         existing = {path: at for path, at in folders.items() if file_workers.has_folder(docker, image()["image"], path)}
-        _create(cluster, docker, mounted, existing)
+        _create_daemon(cluster, docker, mounts, existing)
     file_workers.start(docker, _daemon_name(cluster))
-    modules: dict[str, Module | None] = {place.name: None for place in chosen.places}
-    modules |= {place.name: Module(index=index, hidden=place.hidden) for index, place in enumerate(mounted)}
+    modules: dict[str, Module | None] = {mount.name: None for mount in synced.places}
+    modules |= {mount.name: Module(index=index, hidden=mount.hidden) for index, mount in enumerate(mounts)}
     return SourceDaemon(
         at=time.time(),
-        user=chosen.user,
-        group=chosen.group,
+        user=synced.user,
+        group=synced.group,
         modules=modules,
         inherited=Inherited.of(project.records),
         acknowledged=sync_status.acknowledged(project.records),
     )
 
 
-def _create(
-    cluster: Cluster, docker: Containers, mounted: Sequence[ContainerMount], folders: Mapping[str, str]
+def _create_daemon(
+    cluster: Cluster, docker: Containers, mounts: Sequence[ContainerMount], folders: Mapping[str, str]
 ) -> None:
     program = (files("haop.file_sync") / "sender.py").read_text(encoding="utf-8")
-    modules = json.dumps([(place.path, place.hidden) for place in mounted])
+    modules = json.dumps([(mount.path, mount.hidden) for mount in mounts])
     docker.inspect(LINK)  # it may have been replaced
     worker = file_workers.Worker(
         name=_daemon_name(cluster),

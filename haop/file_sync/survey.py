@@ -29,7 +29,7 @@ class Survey:
 
     problem: str | None = None  # why Compose cannot read the files; then nothing else is known
     project: str = ""
-    places: tuple[DataMount, ...] = ()
+    places: tuple[DataMount, ...] = ()  # the mounts that can be synced
     omitted: Mapping[str, str] = field(default_factory=dict)  # by name, with the reason
     exclude: tuple[str, ...] = ()
     targets: tuple[tuple[str, str], ...] = ()  # of all declared mounts, each after its service
@@ -48,32 +48,32 @@ def completed_adoption(project: Project) -> AdoptionRecord | None:
 
 def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
     """Return the survey of the cluster's application; None if haop knows no application."""
-    if not ((adoption := completed_adoption(project)) and (lines := adoption.override)):
+    if not ((adoption := completed_adoption(project)) and (override := adoption.override)):
         return None
-    if not Path(lines.project.folder).is_dir():
-        return Survey(problem=f"the folder {lines.project.folder} is gone; after a rename, haop up finds it")
+    if not Path(override.project.folder).is_dir():
+        return Survey(problem=f"the folder {override.project.folder} is gone; after a rename, haop up finds it")
     try:
-        stack = without_override.declarations(lines)
+        stack = without_override.declarations(override)
     except CommandFailed as error:
         return Survey(problem=error.message)
     except (OSError, UnicodeError) as error:
         return Survey(problem=str(error))
-    docker, site = Containers("", None), Site.of(lines.project)
+    docker, site = Containers("", None), Site.of(override.project)
     containers = [
-        each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != lines.service
+        each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != override.service
     ]
-    places, omitted = data_mounts.find(stack, site, limits(project.root, project.spec, adoption), containers)
-    found = Survey(project=stack.project, places=places, omitted=omitted, exclude=_exclude(project))
+    mounts, omitted = data_mounts.find(stack, site, limits(project.root, project.spec, adoption), containers)
+    found = Survey(project=stack.project, places=mounts, omitted=omitted, exclude=_exclude(project))
     if only_mounts:
         return found
     users, used = {}, []
     for name, service in stack.services.items():
-        own = [each for each in containers if each["Labels"].get(SERVICE) == name]
-        users[name] = tuple(sorted({*_users(docker, service, own)}))
+        of_service = [each for each in containers if each["Labels"].get(SERVICE) == name]
+        users[name] = tuple(sorted({*_users(docker, service, of_service)}))
         image = images.find(docker, site.named(service["image"]))
         if image or not service.get("profiles"):
             used.append(ServiceImage(service=name, name=service["image"], is_built="build" in service, theirs=image))
-    of_database = tuple(each for each in stack.mounts if each.service == lines.service)
+    of_database = tuple(each for each in stack.mounts if each.service == override.service)
     return replace(
         found,
         targets=tuple((each.service, each.target) for each in stack.mounts),

@@ -8,32 +8,32 @@ from haop.file_sync.records import ACKNOWLEDGED_DELETIONS, EDITED_FILES, SYNC_ST
 from haop.model.application_report import FileSyncStatus, HeldDeletion
 
 SHOWN_EDITS = 50
-_MOST_EDITS = 10_000  # a source sends them in each round; with more, the follower takes any file for edited
+_MOST_EDITS = 10_000  # a source sends them in each sync; with more, the follower takes any file for edited
 
 
 def container_name(cluster: str) -> str:
-    """That of the copy on a follower. It has the replaced and deleted files in `/store/kept`."""
+    """Return the name of the receiver's container, which has the replaced and deleted files in `/store/kept`."""
     return f"{cluster}-files"
 
 
 def read(records: Path) -> FileSyncStatus | None:
-    """None if none was written that can be read."""
+    """Return the stored status of the file sync; None if it is missing or damaged."""
     return SYNC_STATUS.read_if_intact(records)
 
 
 def of_term(records: Path, term: int) -> FileSyncStatus | None:
-    """None also if the state is of another term."""
-    state = read(records)
-    return state if state and state.term == term else None
+    """Return the stored status of the file sync if it belongs to this term, or else None."""
+    status = read(records)
+    return status if status and status.term == term else None
 
 
 def resumed(records: Path, term: int) -> FileSyncStatus:
-    """The state of that term, or a new one."""
+    """Return the stored status of this term, or else a new status."""
     return of_term(records, term) or FileSyncStatus(term=term, since=time.time())
 
 
-def write(records: Path, state: FileSyncStatus) -> None:
-    SYNC_STATUS.write(records, state)
+def write(records: Path, status: FileSyncStatus) -> None:
+    SYNC_STATUS.write(records, status)
 
 
 def record_edits(records: Path, term: int, paths: Sequence[str]) -> None:
@@ -43,17 +43,18 @@ def record_edits(records: Path, term: int, paths: Sequence[str]) -> None:
         EDITED_FILES.write(records, edits)
 
 
-def all_edits(records: Path, state: FileSyncStatus) -> tuple[str, ...]:
-    """The edited files of that state, as far as they are known: compare their number with `edited_count`."""
+def all_edits(records: Path, status: FileSyncStatus) -> tuple[str, ...]:
+    """Return the known names of the files edited on the follower; they may be fewer than `edited_count`."""
     edits = EDITED_FILES.read_if_intact(records)
-    return edits.paths if edits and edits.term == state.term else state.edited
+    return edits.paths if edits and edits.term == status.term else status.edited
 
 
 def acknowledge(records: Path, deletions: Iterable[HeldDeletion]) -> None:
+    """Record that the operator has accepted these held deletions."""
     ACKNOWLEDGED_DELETIONS.write(records, AcknowledgedDeletions(tuple(each.at for each in deletions)))
 
 
 def acknowledged(records: Path) -> tuple[float, ...]:
-    """The times of the held deletions that `haop acknowledge` has last accepted on this machine."""
+    """Return the times of the held deletions that `haop acknowledge` has last accepted on this machine."""
     found = ACKNOWLEDGED_DELETIONS.read_if_intact(records)
     return found.deletions if found else ()

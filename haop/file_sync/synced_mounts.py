@@ -8,6 +8,6 @@ KEPT_DAYS = 7  # for which the follower keeps a replaced or deleted file
 
 
 def active(project: Project) -> SyncedMounts | None:
-    """None unless this cluster takes part in a copy."""
+    """Return the record of synced mounts; None unless the file sync is on for this cluster."""
     link = link_of(project.spec)
     return SYNCED_MOUNTS.read(project) if link and link.files else None

@@ -19,7 +19,7 @@ from haop.system.waiting import meanwhile
 
 
 def start(peer: Endpoint, tls: ssl.SSLContext) -> str:
-    """Listen until the process ends; returns the URL for rsync."""
+    """Forward a local port to the source's rsync daemon until the process ends, and return the URL for rsync."""
 
     async def to_source(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError):  # rsync reports it
@@ -36,7 +36,7 @@ def start(peer: Endpoint, tls: ssl.SSLContext) -> str:
 
 @contextmanager
 def daemon(records: Path, peer: Endpoint) -> Iterator[SourceDaemon]:
-    """The source runs its daemon during the block. Raises the errors of `channel.ask`."""
+    """Have the source run its rsync daemon during the block. Raises the errors of `channel.ask`."""
     with channel.session(records, peer, {"ask": "files"}, 2 * SILENT_SECONDS) as (link, answer):
 
         def beat() -> None:
@@ -44,8 +44,8 @@ def daemon(records: Path, peer: Endpoint) -> Iterator[SourceDaemon]:
                 link.sendall(b"\n")
 
         try:
-            served = converted(answer, SourceDaemon)
+            source_daemon = converted(answer, SourceDaemon)
         except ValueError as error:
             raise ConnectionFailed("the two machines have different versions of haop") from error
         with meanwhile(beat, repeat(BEAT_SECONDS), name="beat"):
-            yield served
+            yield source_daemon

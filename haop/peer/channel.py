@@ -20,7 +20,7 @@ LONGEST_LINE = 2**24
 
 
 def own_certificate(records: Path) -> str:
-    """This machine's certificate; it is created if it is missing."""
+    """Return this machine's certificate; it is created if it is missing."""
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
 
     state_file.make_folder(folder := LINK_FOLDER.path(records), mode=0o700)
@@ -30,7 +30,10 @@ def own_certificate(records: Path) -> str:
 
 
 def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLContext:
-    """That certificate is no authority, so it is the only one that passes."""
+    """Return a TLS context that presents this machine's certificate, and accepts only the peer's.
+
+    The peer's certificate is no authority, so no other certificate passes.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version, context.check_hostname = ssl.TLSVersion.TLSv1_3, False
     context.verify_mode = ssl.CERT_REQUIRED
@@ -42,10 +45,10 @@ def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLCont
 
 
 def ask(records: Path, peer: Endpoint | None, request: Mapping[str, Any], seconds: float = CONNECT_SECONDS) -> Any:
-    """The answer of the other machine's link.
+    """Send a request to the other machine's link, and return the answer.
 
     Raises:
-        ConnectionFailed: there is none within so many seconds.
+        ConnectionFailed: there is no answer within so many seconds.
         Refused: with its reason.
     """
     with session(records, peer, request, seconds) as (_, answer):
@@ -56,14 +59,17 @@ def ask(records: Path, peer: Endpoint | None, request: Mapping[str, Any], second
 def session(
     records: Path, peer: Endpoint | None, request: Mapping[str, Any], seconds: float
 ) -> Iterator[tuple[ssl.SSLSocket, Any]]:
-    """As `ask`, but the connection stays open during the block."""
-    found = pairing.read(records)
-    if not (found and found.peer_certificate):
+    """Send a request to the other machine's link, and yield the open connection and the answer.
+
+    Raises the errors of `ask`.
+    """
+    paired = pairing.read(records)
+    if not (paired and paired.peer_certificate):
         raise ConnectionFailed("the relation has ended")
     if not peer:
         raise ConnectionFailed("haop.toml has no peer under [follow]")
     try:
-        context = tls(records, found.peer_certificate, is_server=False)
+        context = tls(records, paired.peer_certificate, is_server=False)
         with (
             socket.create_connection((peer.host, peer.port), CONNECT_SECONDS) as plain,
             context.wrap_socket(plain) as link,
@@ -77,15 +83,20 @@ def session(
 
 
 def line(document: Mapping[str, Any]) -> bytes:
+    """Encode a message as a line of JSON."""
     return json.dumps(document).encode() + b"\n"
 
 
 def refusal(error: HaopError) -> dict[str, Any]:
+    """Return the answer that reports an error to the other machine."""
     return {"error": error.message, "hint": error.hint}
 
 
 def parsed(answer: bytes) -> Any:
-    """Raises `Refused` for a `refusal`, and `OSError` for a line that is cut short."""
+    """Decode an answer of the other machine.
+
+    Raises `Refused` for a `refusal`, and `OSError` for a line that is cut short.
+    """
     if not answer.endswith(b"\n"):
         raise ConnectionResetError("it closed the connection")
     if "error" in (document := json.loads(answer)):
@@ -94,6 +105,7 @@ def parsed(answer: bytes) -> Any:
 
 
 def reason(error: OSError) -> str:
+    """Describe a connection error for the operator."""
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, ssl.SSLCertVerificationError) or "ALERT" in str(getattr(error, "reason", "")):

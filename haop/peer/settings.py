@@ -11,7 +11,7 @@ from haop.model.service import Endpoint
 
 TABLE = "follow"
 PORT = 5440
-RECORDS = "/records"  # in the container; it has only the relation's folder
+RECORDS = "/records"  # in the container; it has only the pairing's folder
 _PEER = re.compile(r"((?:[A-Za-z0-9][A-Za-z0-9_-]{0,62}\.)*[A-Za-z0-9][A-Za-z0-9_-]{0,62}):(\d{1,5})")
 
 
@@ -25,7 +25,7 @@ class LinkSettings(Sidecar):
     port: int = PORT
     peer: Endpoint | None = None  # None: only the other machine can begin a connection
     files: bool = False  # whether the follower keeps a copy of the application's files
-    exclude: tuple[str, ...] = ()  # places, or paths in them
+    exclude: tuple[str, ...] = ()  # mounts, or paths in them
     image: str | None = None
 
     @classmethod
