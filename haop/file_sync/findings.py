@@ -14,7 +14,7 @@ from haop.model.text import elapsed_seconds, one_line, shortened
 from haop.state.core.pairing import Pairing, Stage
 
 OLD_SECONDS = 120  # four syncs
-_LONG_ROUND_SECONDS = 600  # the same limit while a sync advances, as after a large upload
+_LONG_SYNC_SECONDS = 600  # the same limit while a sync advances, as after a large upload
 _MOST_NAMES = 5
 
 
@@ -23,7 +23,7 @@ def is_old(status: FileSyncStatus, now: float) -> bool:
     is_advancing = not status.obstacle and now - status.advanced_at < OLD_SECONDS
     if status.copied_at is None:
         return now - status.since > OLD_SECONDS and not is_advancing
-    return now - status.copied_at > (_LONG_ROUND_SECONDS if is_advancing else OLD_SECONDS)
+    return now - status.copied_at > (_LONG_SYNC_SECONDS if is_advancing else OLD_SECONDS)
 
 
 def too_old(paired: Pairing, report: FilesReport) -> Finding:
@@ -43,7 +43,7 @@ def problems(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
     status, follower = report.state, _follower_name(paired)
     if is_old(status, report.at):
         yield too_old(paired, report)
-    elif busy := [path for path, since in status.busy.items() if report.at - since > _LONG_ROUND_SECONDS]:
+    elif busy := [path for path, since in status.busy.items() if report.at - since > _LONG_SYNC_SECONDS]:
         hint = Hint(
             "write a copy beside such a file regularly, with sqlite3's .backup, for use after a promotion; "
             "list the file itself under exclude in [follow], delete it on the follower, then: haop up",

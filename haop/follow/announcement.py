@@ -13,8 +13,9 @@ _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
 
 
 def renew(project: Project) -> None:
+    """Record this machine's planned work for the link, and announce an expected restart to the notifier."""
     records = project.records
-    if work := _work(project):
+    if work := _current_work(project):
         planned_work.note(records, work)
     elif planned_work.noted(records) not in {None, PROMOTE}:  # after a promotion the other machine needs a moment
         contact = pairing.contact(records)
@@ -24,13 +25,13 @@ def renew(project: Project) -> None:
         planned_stop.announce_restart(METRICS_FOLDER.path(records))
 
 
-def of_new_role(project: Project, own: Pairing) -> None:
-    """Record the former source's message, unless `haop follow` has made it the follower."""
-    if own.stage is Stage.FOLLOWER and not own.divergence and planned_work.running_command(project) != "follow":
-        record(project, "guard handed over", f"haop promote was run on {own.peer}, which has every commit")
+def of_new_role(project: Project, paired: Pairing) -> None:
+    """Record a lossless hand-over in the former source's audit trail, unless `haop follow` has changed the role."""
+    if paired.stage is Stage.FOLLOWER and not paired.divergence and planned_work.running_command(project) != "follow":
+        record(project, "guard handed over", f"haop promote was run on {paired.peer}, which has every commit")
 
 
-def _work(project: Project) -> str | None:
+def _current_work(project: Project) -> str | None:
     if planned_work.running_command(project) == PROMOTE:
         return PROMOTE
     if application_stack.stopped_at(project):

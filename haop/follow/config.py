@@ -22,7 +22,7 @@ SETTINGS = "link.json"  # among its secrets
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Link(LinkSettings):
-    """One TLS port, for the other machine alone."""
+    """The sidecar that opens one TLS port, for the other machine alone."""
 
     serves_clients: ClassVar[bool] = False
     runs_on_follower: ClassVar[bool] = True
@@ -31,7 +31,10 @@ class Link(LinkSettings):
     templates: ClassVar[tuple[str, ...]] = ("link.sh",)
 
     def service(self, context: SidecarContext) -> Service:
-        """It has `haop.toml` and `.env` for the other machine, which must be able to go on without this one."""
+        """Return the definition of the link's service.
+
+        It has `haop.toml` and `.env` for the other machine, which must be able to go on without this one.
+        """
         user, password = admin_of(context.secrets)
         files = {name: context.text_of(name) for name in (CONFIG, ENV)}
         settings = {"nodes": context.nodes, "user": user, "password": password, "files": files}

@@ -14,16 +14,19 @@ from haop.state.core.pairing import BASE_FILES, PEER_FILES
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 
 # The version and the image belong to the data that are here: `haop follow` changes them together.
-_OWN = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("", "nodes")}
+_LOCAL_KEYS = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("", "nodes")}
 
 
 def changes(project: Project) -> list[str]:
-    """The names of the keys that the source has changed since they were last taken."""
+    """Return the names of the keys that the source has changed since they were last taken."""
     return _changes(project, *(stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES)))
 
 
 def note_agreement(project: Project) -> None:
-    """Once both machines have a value, it no longer counts as this one's own change."""
+    """Make the source's files the base of later merges, if none of their changes is pending.
+
+    Once both machines have a value, it no longer counts as this one's own change.
+    """
     base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if theirs and base != theirs and not _changes(project, base, theirs):
         stored.write(project.records, BASE_FILES, theirs)
@@ -39,12 +42,15 @@ def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str
 def _changed_keys(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[_Key]:
     if base == theirs:
         return []
-    keys, wanted = _keys(project.config), _wanted(base[CONFIG], project.config, theirs[CONFIG])
+    keys, wanted = _keys(project.config), _merged_keys(base[CONFIG], project.config, theirs[CONFIG])
     return [key for key in keys | wanted if keys.get(key) != wanted.get(key)]
 
 
 def _base_variables(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> str:
-    """A follower has its source's roles, so their passwords cannot differ on purpose, also not on a former source."""
+    """Return the `.env` that is the base of the merge; on a follower it has this machine's role passwords.
+
+    A follower has its source's roles, so their passwords cannot differ on purpose, also not on a former source.
+    """
     if pairing.stage_of(project.records) is not pairing.Stage.FOLLOWER:
         return base[ENV]
     own, wanted = env_file.values(project.text(ENV)), env_file.values(theirs[ENV])
@@ -54,7 +60,7 @@ def _base_variables(project: Project, base: Mapping[str, str], theirs: Mapping[s
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """These changes, as edits."""
+    """The source's changes of `haop.toml` and `.env` that this machine has not applied yet."""
 
     names: list[str]
     parts: list[str]  # of haop.toml that can be taken alone: each setting of PostgreSQL, and each other table
@@ -63,16 +69,18 @@ class Pending:
     theirs: Mapping[str, str] = field(repr=False)
 
     def settings(self, parts: Collection[str]) -> Edit:
+        """Return the edit of `haop.toml` that takes over only these parts."""
         skipped = {*self.parts} - {*parts}
         return Edit(CONFIG, partial(merged, self.base[CONFIG], theirs=self.theirs[CONFIG], skipped=skipped))
 
     def note_applied(self, project: Project) -> None:
+        """Make the source's files the base of later merges, and remember the passwords that they replace."""
         stored.note_earlier_passwords(project.records, BASE_FILES, self.theirs)
         stored.write(project.records, BASE_FILES, self.theirs)
 
 
 def pending(project: Project) -> Pending | None:
-    """None if there is nothing to take."""
+    """Return the source's changes that this machine has not applied; None if there are none."""
     base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if not (names := _changes(project, base, theirs)):
         return None
@@ -89,13 +97,13 @@ def _part(key: _Key) -> str | None:
 
 
 def merged(base: str, own: str, theirs: str, skipped: Collection[str] = ()) -> str:
-    """This machine's `haop.toml`, with what the other one has changed since `base`, except in the `skipped` parts.
+    """Return this machine's `haop.toml` with the other machine's changes since `base`, except the `skipped` parts.
 
     Raises:
         Refused: the text cannot be edited.
     """
     document: dict[str, Any] = {}
-    for (name, key), value in _wanted(base, own, theirs, skipped=skipped).items():
+    for (name, key), value in _merged_keys(base, own, theirs, skipped=skipped).items():
         table = document
         for part in filter(None, name.split(".")):
             table = table.setdefault(part, {})
@@ -105,7 +113,7 @@ def merged(base: str, own: str, theirs: str, skipped: Collection[str] = ()) -> s
 
 
 def merged_variables(base: str, own: str, theirs: str) -> str:
-    """Likewise for `.env`."""
+    """Return this machine's `.env` with the other machine's changes since `base`."""
     return env_file.with_values_of(own, theirs, _changed_variables(base, own, theirs))
 
 
@@ -114,15 +122,15 @@ def _changed_variables(*texts: str) -> list[str]:
     return [key for key in base | theirs if key != "CLUSTER_ID" and base.get(key) == own.get(key) != theirs.get(key)]
 
 
-def _wanted(*texts: str, skipped: Collection[str] = ()) -> dict[_Key, Any]:
+def _merged_keys(*texts: str, skipped: Collection[str] = ()) -> dict[_Key, Any]:
     base, own, theirs = map(_keys, texts)
 
     def value(key: _Key) -> Any:
-        is_own = key in _OWN or key[0] == TABLE or own.get(key) != base.get(key) or _part(key) in skipped
+        is_own = key in _LOCAL_KEYS or key[0] == TABLE or own.get(key) != base.get(key) or _part(key) in skipped
         return (own if is_own else theirs).get(key)
 
     found = {key: each for key in own | theirs if (each := value(key)) is not None}
-    kept = {table for table, _ in _OWN} | {table for table, key in found if not key}
+    kept = {table for table, _ in _LOCAL_KEYS} | {table for table, key in found if not key}
     kept |= {table.rpartition(".")[0] for table in kept}  # one that has only dotted keys is still there
     found = {key: each for key, each in found.items() if key[0] in kept}  # a table that was removed there goes whole
     return {(table, ""): True for table, _ in found if table} | found

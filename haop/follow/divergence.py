@@ -1,4 +1,4 @@
-"""The commits that only a superseded cluster has: they are kept, counted, and reported on both machines."""
+"""The commits that only a demoted cluster has: they are kept, counted, and reported on both machines."""
 
 from dataclasses import replace
 
@@ -16,59 +16,65 @@ from haop.state.core.pairing import Divergence, Pairing, Position, Stage
 
 
 def successor(project: Project) -> Position | None:
-    """The primary of the other machine; None until its link has reported one."""
-    theirs = (contact := pairing.contact(project.records)) and contact.theirs
-    return theirs.position if theirs and theirs.stage is Stage.SOURCE else None
+    """Return the WAL position of the other machine's primary; None until its link has reported one."""
+    peer_state = (contact := pairing.contact(project.records)) and contact.theirs
+    return peer_state.position if peer_state and peer_state.stage is Stage.SOURCE else None
 
 
 def has_data(cluster: Cluster) -> bool:
-    """Whether the first node has any. A new follower may have its adopted folder, but no container to look into it."""
+    """Return whether the first node has a data directory.
+
+    A new follower may have its adopted folder, but no container to look into it.
+    """
     project = cluster.project
     was_applied = project.records == project.state_directory
     return was_applied and cluster.engine.role_on_disk(project.spec.nodes[0].name) is not None
 
 
 def is_other_database(cluster: Cluster, system: str) -> bool:
-    """Whether the first node has data with another system identifier."""
+    """Return whether the first node has data with another system identifier."""
     name, data = cluster.project.spec.nodes[0].name, cluster.runtime.data
     assert data
     content = data.read(name, control.PATH) if has_data(cluster) else None
     return content is not None and control.parse(content).system != system
 
 
-def save_wal(cluster: Cluster, own: Pairing, primary: Position) -> Divergence:
-    """Keep the WAL after the fork of that primary's timeline, and record the loss. The nodes must be fenced."""
+def save_wal(cluster: Cluster, paired: Pairing, primary: Position) -> Divergence:
+    """Save the WAL after the fork of the new primary's timeline, and record the loss. The nodes must be fenced."""
     project, engine = cluster.project, cluster.engine
     roles = {node.name: role for node in project.spec.nodes if (role := engine.role_on_disk(node.name))}
     nodes = [name for name, role in roles.items() if role is Role.PRIMARY] or [*roles]
-    parts = (each for name in nodes if (each := _diverged(cluster, name, primary)))
+    divergences = (each for name in nodes if (each := _find_divergence(cluster, name, primary)))
     if is_other_database(cluster, primary.system):  # its timelines say nothing about these data
         found = Divergence(commits=0, node=project.spec.nodes[0].name, is_partial=True)
     else:
-        found = max(parts, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
+        found = max(divergences, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
     engine.save_discarded_wal()
     span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
     for folder in SALVAGE.path(project).glob(f"{found.node}-{found.timeline}-{span}-*"):
         found = replace(found, kept=f"{SALVAGE.in_project}/{folder.name}")
     if found.is_loss:
-        losses.add(project, _loss(found, found.node, own.peer, found.kept))
+        losses.add(project, _loss(found, found.node, paired.peer, found.kept))
     pairing.update(project.records, lambda each: replace(each, divergence=found))
     return found
 
 
-def take_report(project: Project, own: Pairing) -> Divergence | None:
-    """On the promoted machine: replace the loss of unknown extent by what the other one has found, once it has."""
-    theirs = (contact := pairing.contact(project.records)) and contact.theirs
-    if not (theirs and theirs.term == own.term and (found := theirs.divergence)):
+def take_report(project: Project, paired: Pairing) -> Divergence | None:
+    """Replace the promoted machine's loss of unknown extent by the divergence that the demoted machine reports.
+
+    Returns that divergence; None until it is reported.
+    """
+    peer_state = (contact := pairing.contact(project.records)) and contact.theirs
+    if not (peer_state and peer_state.term == paired.term and (found := peer_state.divergence)):
         return None
-    losses.withdraw(project, own.peer)
+    losses.withdraw(project, paired.peer)
     if found.is_loss:
-        losses.add(project, _loss(found, own.peer, "this machine", f"{found.kept} on {own.peer}"))
+        losses.add(project, _loss(found, paired.peer, "this machine", f"{found.kept} on {paired.peer}"))
     pairing.update(project.records, lambda each: replace(each, awaits_divergence=False))
     return found
 
 
-def _diverged(cluster: Cluster, node: str, primary: Position) -> Divergence | None:
+def _find_divergence(cluster: Cluster, node: str, primary: Position) -> Divergence | None:
     environment = {"HAOP_NODE": node, "HAOP_TIMELINE": str(primary.timeline), "HAOP_HISTORY": primary.history}
     with jobs.started(cluster, node, "diverged.sh", "diverged", environment) as job:
         for line in values(job.until(), "diverged"):

@@ -1,4 +1,4 @@
-"""`haop drill follower`: promote a throwaway copy of the follower, without a network and without keys, and read it."""
+"""`haop drill follower`: promote a throwaway clone of the follower, without a network or keys, and read it."""
 
 import time
 from dataclasses import dataclass, replace
@@ -19,7 +19,7 @@ from haop.runtimes.jobs import StepFailed, values
 from haop.state.core import pairing
 from haop.system.progress import Progress
 
-# Without these the copy could not replay its WAL, or read its tables.
+# Without these the clone could not replay its WAL, or read its tables.
 _SETTINGS = """
 SELECT format('%s = %L', name, setting) FROM pg_settings
 WHERE name IN ('shared_preload_libraries', 'max_prepared_transactions', 'max_locks_per_transaction', 'max_connections')
@@ -34,12 +34,12 @@ class Proof:
 
     problem: str | None = None  # of the database
     copy_seconds: float
-    promotion_seconds: float | None = None  # from the start of the copy to its first write
+    promotion_seconds: float | None = None  # from the start of the clone to its first write
     tables: int = 0
     rows: int = 0
     is_checked: bool = False  # by pg_amcheck, which an image may lack
     last_commit: float | None  # in seconds since 1970
-    last_commit_age_seconds: float | None  # when the copy began
+    last_commit_age_seconds: float | None  # when the clone began
     application: readiness.Readiness | None = None  # None: none is adopted
 
     @property
@@ -51,16 +51,22 @@ class Proof:
 
 
 def run(cluster: Cluster, progress: Progress) -> Proof:
-    """The follower is only read, and the source need not answer.
+    """Promote a throwaway clone of the follower, read all its tables, and check the application.
+
+    The follower is only read, and the source need not answer.
 
     Raises:
-        Refused: this cluster is no follower, or the disk has no room for the copy.
+        Refused: this cluster is no follower, or the disk has no room for the clone.
         NoPrimary: the follower's server does not answer.
     """
     project, spec = cluster.project, cluster.project.spec
     if not spec.follows:
-        own = pairing.read(project.records)
-        hint = f"run it on {own.peer}" if own else "set one up on a second machine: haop follow ssh://USER@HOST/FOLDER"
+        paired = pairing.read(project.records)
+        hint = (
+            f"run it on {paired.peer}"
+            if paired
+            else "set one up on a second machine: haop follow ssh://USER@HOST/FOLDER"
+        )
         raise Refused("this cluster is no follower", hint=hint)
     if not (standbys := cluster.engine.observe().standbys):
         raise NoPrimary("drill not run: the follower's server does not answer", hint=only_up())
@@ -68,34 +74,34 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
     with cluster.connected(name) as session:
         session.answer_seconds = 60
         needed = int(replication.total_database_bytes(session) * _DISK_FACTOR)
-        lines = "\n".join(line for (line,) in session.execute(_SETTINGS))
+        settings_text = "\n".join(line for (line,) in session.execute(_SETTINGS))
         last_commit = session.execute(_LAST_COMMIT).fetchall()[0][0] or (contact.last_commit if contact else None)
     if isinstance(disk := cluster.runtime.disk(name), DiskFacts) and disk.free_bytes < needed:
         raise Refused(
             f"the copy needs {size(needed)}, and {size(disk.free_bytes)} are free", hint="make room on the disk"
         )
     with audited(project, "drill follower") as outcome:
-        proof = Proof(
+        result = Proof(
             copy_seconds=0, last_commit=last_commit, last_commit_age_seconds=last_commit and begun - last_commit
         )
-        if spec.application.service:  # first: the load of the drill may delay the copy of the files
+        if spec.application.service:  # first: the load of the drill may delay the file sync
             with progress.step("examine the application"):
-                proof = replace(proof, application=readiness.examine(cluster, name))
-        proof = _on_a_copy(cluster, proof, lines, standbys[0].server.lsn, progress)
-        outcome.status = "failed" if proof.failure else "done"
-        outcome.detail = proof.failure or f"read {proof.rows} rows in {proof.tables} tables"
-    if not proof.failure:
-        pairing.update(project.records, lambda own: replace(own, proved_at=begun))
-    return proof
+                result = replace(result, application=readiness.examine(cluster, name))
+        result = _test_clone(cluster, result, settings_text, standbys[0].server.lsn, progress)
+        outcome.status = "failed" if result.failure else "done"
+        outcome.detail = result.failure or f"read {result.rows} rows in {result.tables} tables"
+    if not result.failure:
+        pairing.update(project.records, lambda paired: replace(paired, proved_at=begun))
+    return result
 
 
-def _on_a_copy(cluster: Cluster, proof: Proof, lines: str, replayed: Lsn, progress: Progress) -> Proof:
+def _test_clone(cluster: Cluster, result: Proof, settings_text: str, replayed: Lsn, progress: Progress) -> Proof:
     spec = cluster.project.spec
     node, volume = spec.nodes[0], f"haop-drill-{spec.name}"
     # The steps run on the volume of a node: this one has the throwaway volume in place of its own.
-    copy = Cluster.of(replace(cluster.project, spec=replace(spec, nodes=(replace(node, volume=volume),))))
+    clone = Cluster.of(replace(cluster.project, spec=replace(spec, nodes=(replace(node, volume=volume),))))
     environment = {
-        "HAOP_SETTINGS": lines,
+        "HAOP_SETTINGS": settings_text,
         "HAOP_SUPERUSER": cluster.secrets.admin_user,
         "HAOP_OPTIONS": settings.options(settings.restore_settings(spec.postgres)),
     }
@@ -103,20 +109,20 @@ def _on_a_copy(cluster: Cluster, proof: Proof, lines: str, replayed: Lsn, progre
     try:
         with (
             progress.step(f"copy {node.name}"),
-            jobs.started(copy, node.name, "copy.sh", "clone", {}, server=server) as job,
+            jobs.started(clone, node.name, "copy.sh", "clone", {}, server=server) as job,
         ):
             job.until()
-        proof = replace(proof, copy_seconds=time.monotonic() - begun)
-        with jobs.started(copy, node.name, "copy.sh", "try", environment) as job:
+        result = replace(result, copy_seconds=time.monotonic() - begun)
+        with jobs.started(clone, node.name, "copy.sh", "try", environment) as job:
             with progress.step("promote the copy"):
                 job.until("starting")
                 begun = time.monotonic()
                 job.until("promoted")
-            proof = replace(proof, promotion_seconds=time.monotonic() - begun)
+            result = replace(result, promotion_seconds=time.monotonic() - begun)
             with progress.step("read all its tables"):
                 output = job.until()
     except StepFailed as error:
-        return replace(proof, problem=error.message)
+        return replace(result, problem=error.message)
     except HaopError as error:
         raise HaopError(f"the drill could not be completed: {error.message}", hint="repeat it") from error
     finally:
@@ -124,5 +130,5 @@ def _on_a_copy(cluster: Cluster, proof: Proof, lines: str, replayed: Lsn, progre
     counts, end = [*map(int, values(output, "rows"))], Lsn.parse(values(output, "position")[0])
     problem = f"the copy ends at {end}, but the follower had replayed {replayed}" if end < replayed else None
     return replace(
-        proof, problem=problem, tables=len(counts), rows=sum(counts), is_checked=bool(values(output, "checked"))
+        result, problem=problem, tables=len(counts), rows=sum(counts), is_checked=bool(values(output, "checked"))
     )

@@ -30,7 +30,7 @@ from haop.system.tolerance import tolerated
 
 _HOLD_SECONDS = 5
 _DISCONNECT = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = %s"
-_NO_RELATION = f"{CONFIG} has [follow], but no other machine is paired with this one"
+_NO_PAIRING = f"{CONFIG} has [follow], but no other machine is paired with this one"
 _PAIR = Hint("remove the table, then: haop up; haop follow on the other machine writes it", "up")
 
 
@@ -38,28 +38,28 @@ class FollowFeature(Feature):
     on_follower = True
 
     def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
-        """Remove what is left of a relation that `haop follow --stop` has ended, on either machine."""
-        own = pairing.read(cluster.project.records)
-        if not (own and own.stage is Stage.SOURCE and own.is_ended):
+        """Remove what is left of a pairing that `haop follow --stop` has ended, on either machine."""
+        paired = pairing.read(cluster.project.records)
+        if not (paired and paired.stage is Stage.SOURCE and paired.is_ended):
             return cluster
         from haop.follow import unpairing
 
-        with progress.step(f"end the relation with {own.peer}"):
+        with progress.step(f"end the relation with {paired.peer}"):
             return unpairing.remove(cluster)
 
     def before_up(self, cluster: Cluster) -> None:
         spec = cluster.project.spec
         if spec.has_link and not pairing.read(cluster.project.records):
-            raise Refused(_NO_RELATION, hint=_PAIR)
+            raise Refused(_NO_PAIRING, hint=_PAIR)
         if spec.has_link:
             require_guard_service(cluster)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        """The nodes ask the link for their role."""
+        """Start the link, which the nodes ask for their role, and refresh the record of synced mounts."""
         if cluster.project.spec.has_link:
             cluster.runtime.resume(LINK)
             cluster.runtime.start(cluster.sidecar(LINK))
-        if _copies_files(cluster):
+        if _syncs_files(cluster):
             from haop.file_sync import recording
 
             with tolerated("the places of the application's files were not updated", HaopError, OSError):
@@ -73,7 +73,7 @@ class FollowFeature(Feature):
             stopping.restore_restart_policies(cluster.project)
 
     def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
-        """The link reports once it listens. Until then `haop promote` would take this machine for lost."""
+        """Wait for the first report of a restarted link; until then `haop promote` would take this machine for lost."""
         if LINK in sidecars:
             from haop.follow import follower
 
@@ -94,33 +94,33 @@ class FollowFeature(Feature):
         return ()
 
     def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
-        from haop.file_sync import supervision as of_files
+        from haop.file_sync import supervision as file_sync_supervision
         from haop.follow import supervision
 
-        return {self.name: supervision.supervise, "files": of_files.supervise}
+        return {self.name: supervision.supervise, "files": file_sync_supervision.supervise}
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         project = cluster.project
-        if not (own := pairing.read(project.records)):
+        if not (paired := pairing.read(project.records)):
             if project.spec.has_link:
-                yield Finding(code="follower-ended", severity=Severity.WARNING, message=_NO_RELATION, hint=_PAIR)
+                yield Finding(code="follower-ended", severity=Severity.WARNING, message=_NO_PAIRING, hint=_PAIR)
             return
         from haop.follow import configuration, findings
 
-        if cluster.runtime.state(LINK).state is State.RUNNING or own.is_ended:  # else it has a finding
-            yield from findings.findings(own, pairing.contact(project.records), time.time(), status.nodes[0].name)
-        if own.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
-            yield findings.outdated(own, changes)
-        if _copies_files(cluster) and not own.is_ended:
+        if cluster.runtime.state(LINK).state is State.RUNNING or paired.is_ended:  # else it has a finding
+            yield from findings.findings(paired, pairing.contact(project.records), time.time(), status.nodes[0].name)
+        if paired.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
+            yield findings.outdated(paired, changes)
+        if _syncs_files(cluster) and not paired.is_ended:
             from haop.follow.application import coverage
 
-            yield from coverage.findings(project, own)
-        elif project.spec.application.service and own.stage is Stage.SOURCE and not own.is_ended:
+            yield from coverage.findings(project, paired)
+        elif project.spec.application.service and paired.stage is Stage.SOURCE and not paired.is_ended:
             from haop.follow.application import coverage
 
-            yield from coverage.new_volumes(project, own)
-        if project.spec.application.service and not own.is_ended:
-            yield from _of_images(cluster, own)
+            yield from coverage.new_volumes(project, paired)
+        if project.spec.application.service and not paired.is_ended:
+            yield from _image_findings(cluster, paired)
         if project.spec.follows and project.spec.application.shares_machine:
             from haop.follow import adoption_steps
 
@@ -130,7 +130,10 @@ class FollowFeature(Feature):
     def around_planned_stop(
         self, cluster: Cluster, note: EventCallback, *, force: bool, cancellable: bool
     ) -> Iterator[EventCallback]:
-        """A primary that shuts down waits until each receiver has confirmed its WAL. It must not wait for this one."""
+        """Disconnect the follower, and refuse its sessions for some seconds, when a node is about to stop.
+
+        A primary that shuts down waits until each receiver has confirmed its WAL. It must not wait for the follower.
+        """
 
         def on_event(event: str, node: str) -> None:
             if event == "stopping" and cluster.project.spec.has_link:
@@ -163,18 +166,18 @@ class FollowFeature(Feature):
 FEATURE = FollowFeature()
 
 
-def _of_images(cluster: Cluster, own: Pairing) -> Iterator[Finding]:
+def _image_findings(cluster: Cluster, paired: Pairing) -> Iterator[Finding]:
     from haop.follow.application import service_images, stale_services
 
     project, docker, link = cluster.project, cluster.runtime.containers(LINK), link_of(cluster.project.spec)
-    if own.stage is Stage.FOLLOWER:
+    if paired.stage is Stage.FOLLOWER:
         stale = service_images.ServiceImages(project, docker).at_risk()
-        yield from service_images.findings(stale, own, copies_files=bool(link and link.files))
+        yield from service_images.findings(stale, paired, copies_files=bool(link and link.files))
     else:
-        yield from stale_services.findings(project, own, docker)
+        yield from stale_services.findings(project, paired, docker)
 
 
-def _copies_files(cluster: Cluster) -> bool:
-    """False in the guard, which does not see the application's folders."""
+def _syncs_files(cluster: Cluster) -> bool:
+    """Return whether the file sync is on; False in the guard, which does not see the application's folders."""
     link = link_of(cluster.project.spec)
     return bool(link and link.files and cluster.project.uses_folder)

@@ -28,7 +28,7 @@ from haop.state.record import DOT_HAOP
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FollowerSite:
-    """What is different on this machine."""
+    """The follower's project folder and cluster name, and the address of its source."""
 
     root: Path
     name: str
@@ -37,41 +37,45 @@ class FollowerSite:
 
 
 def specification(text: str) -> ClusterSpec:
+    """Parse the text of a `haop.toml`."""
     return ClusterSpec.from_toml(toml_text.parse(text), sidecar_kinds())
 
 
-def configuration(offer: Offer, place: FollowerSite) -> str:
-    """The text of `haop.toml`."""
-    text = toml_text.with_table(offer.files[CONFIG], TABLE, {"port": place.source.port, "peer": str(place.source)})
+def configuration(offer: Offer, site: FollowerSite) -> str:
+    """Return the follower's `haop.toml`: the source's, with this machine's name, paths, ports and sizes."""
+    text = toml_text.with_table(offer.files[CONFIG], TABLE, {"port": site.source.port, "peer": str(site.source)})
     spec = specification(text)
-    text = toml_text.with_key(text, "cluster", "name", place.name)
+    text = toml_text.with_key(text, "cluster", "name", site.name)
     if spec.compose.init_scripts:  # they run only in a new database
         text = toml_text.with_key(text, "compose", "init_scripts", None)
-    if copy := place.copy:
-        text = copy.relocated(text, spec.compose.networks)
+    if copied := site.copy:
+        text = copied.relocated(text, spec.compose.networks)
         for node in spec.nodes:
             if node.volume:
-                text = toml_text.with_node_key(text, node.name, "volume", copy.record.taken.volume)
+                text = toml_text.with_node_key(text, node.name, "volume", copied.record.taken.volume)
     if spec.endpoint and spec.endpoint.listen not in {LOOPBACK, EVERY_ADDRESS}:  # an address of the other machine
         text = toml_text.with_key(text, "endpoint", "listen", LOOPBACK)
     if isinstance(archive := spec.sidecars.get(Archive.name), Archive) and has_files(Path(archive.repository)):
         text = toml_text.with_key(text, Archive.name, "repository", f"{archive.repository.rstrip('/')}-follower")
-    machine = sizing.measure(spec, place.root)
+    machine = sizing.measure(spec, site.root)
     for key, value in (for_machine(machine, len(spec.nodes)) if machine else {}).items():
         text = toml_text.with_key(text, "postgres.sizing", key, value) if key in spec.sizing else text
-    return _with_free_ports(text, spec, {place.source.port} if offer.machine == platform.node() else set())
+    return _with_free_ports(text, spec, {site.source.port} if offer.machine == platform.node() else set())
 
 
 def with_image(text: str, name: str) -> str:
-    """A `haop.toml` whose nodes run that image."""
+    """Return a `haop.toml` whose nodes run the image `name`."""
     if node_image(specification(text)) == name:
         return text
     return toml_text.with_key(text, "compose", "image", name)
 
 
-def write(offer: Offer, place: FollowerSite, text: str, own: Pairing) -> None:
-    """Write the project. The record comes before `haop.toml`, so that the folder is never taken for a new cluster."""
-    root = place.root
+def write(offer: Offer, site: FollowerSite, text: str, paired: Pairing) -> None:
+    """Write the project folder of a new follower.
+
+    The pairing's record comes before `haop.toml`, so that the folder is never taken for a new cluster.
+    """
+    root = site.root
     identity.release(root)
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
     for name in (CONFIG, ENV):
@@ -87,13 +91,14 @@ def write(offer: Offer, place: FollowerSite, text: str, own: Pairing) -> None:
     files[ENV] = env_file.with_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
     del files[CONFIG]
     applied.restore(root, files)
-    pairing.write(root / DOT_HAOP, own)
-    if place.copy:
-        place.copy.write(root, specification(text))
+    pairing.write(root / DOT_HAOP, paired)
+    if site.copy:
+        site.copy.write(root, specification(text))
     applied.restore(root, {CONFIG: text.encode()})
 
 
 def has_files(folder: Path) -> bool:
+    """Return whether a folder has content; a folder that cannot be read counts as having some."""
     try:
         return any(each.name != "lost+found" for each in folder.iterdir())
     except FileNotFoundError:
@@ -108,7 +113,7 @@ def _with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
     chosen: dict[int, int] = {}
     for port in wanted:
         others = {*wanted, *chosen.values(), *(spec.endpoint.ports if spec.endpoint else ())} - {port}
-        chosen[port] = _free(port, others | reserved)
+        chosen[port] = _free_port(port, others | reserved)
     if [*chosen.values()] == wanted:
         return text
     for node in spec.nodes:
@@ -118,7 +123,7 @@ def _with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
     return text
 
 
-def _free(port: int, taken: Collection[int]) -> int:
+def _free_port(port: int, taken: Collection[int]) -> int:
     while (port := free_ports(1, port)) in taken:
         port += 1
     return port

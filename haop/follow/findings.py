@@ -6,7 +6,7 @@ The findings name no node, so that they block no switchover.
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from haop.file_sync import findings as of_files
+from haop.file_sync import findings as file_sync_findings
 from haop.model.application_report import FileSyncStatus
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
@@ -24,40 +24,43 @@ _REPORTS_SECONDS = 6  # the two positions are seconds apart, and a switch of the
 _OTHER_DATABASE = "the source has another database, as after a loss of its volumes, or haop upgrade --by-dump"
 
 
-def findings(own: Pairing, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
-    """Of a source or a follower; `unfinished.py` has the stages between them."""
-    follows = own.stage is Stage.FOLLOWER
-    if own.is_ended and follows:
-        message = f"this cluster no longer follows {own.peer}; {last_commit(contact.last_commit if contact else None)}"
-        hint = f"to follow again: {follow_command(own)}; to delete its data: haop down --volumes"
+def findings(paired: Pairing, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
+    """Yield the findings about the pairing on a source or a follower; `unfinished.py` has the stages between."""
+    follows = paired.stage is Stage.FOLLOWER
+    if paired.is_ended and follows:
+        message = (
+            f"this cluster no longer follows {paired.peer}; {last_commit(contact.last_commit if contact else None)}"
+        )
+        hint = f"to follow again: {follow_command(paired)}; to delete its data: haop down --volumes"
         yield Finding(code="follower-ended", severity=Severity.WARNING, message=message, hint=hint)
-    elif own.is_ended or not (follows or own.stage is Stage.SOURCE):
+    elif paired.is_ended or not (follows or paired.stage is Stage.SOURCE):
         return
     elif not contact or abs(now - contact.at) > SILENT_SECONDS:
-        yield not_examined(own.peer, "the service link does not report; see: haop logs --node link")
+        yield not_examined(paired.peer, "the service link does not report; see: haop logs --node link")
     elif contact.is_silent:
-        yield _silent_source(own, contact) if follows else _silent_follower(own, contact)
+        yield _silent_source(paired, contact) if follows else _silent_follower(paired, contact)
     elif contact.theirs:
         source, follower = (contact.theirs, contact.own) if follows else (contact.own, contact.theirs)
-        yield from _of_both(own, contact, source, follower, first_node)
+        yield from _replication_findings(paired, contact, source, follower, first_node)
         if files := contact.files(now):
-            yield from of_files.problems(own, files)
-            yield from of_files.notes(own, files)
+            yield from file_sync_findings.problems(paired, files)
+            yield from file_sync_findings.notes(paired, files)
             if not follows and follower.services and follower.services.stale:
-                yield _stale_follower(own, follower.services.stale)
+                yield _stale_follower(paired, follower.services.stale)
 
 
-def outdated(own: Pairing, changes: Sequence[str]) -> Finding:
+def outdated(paired: Pairing, changes: Sequence[str]) -> Finding:
+    """Return the finding that the follower has not applied the source's changed settings or passwords."""
     return Finding(
         code="follower-outdated",
         severity=Severity.WARNING,
-        message=f"{own.peer} has changed settings or passwords: {', '.join(changes)}",
+        message=f"{paired.peer} has changed settings or passwords: {', '.join(changes)}",
         hint=only_up("take them over"),
     )
 
 
 def why_not_streaming(source: Position, follower: Position) -> str | None:
-    """Why the follower needs a new clone; None if nothing says so."""
+    """Return why the follower needs a new clone; None if nothing says so."""
     if source.system != follower.system:
         is_upgraded = source.version // 10000 > follower.version // 10000
         return "the source has other data since an upgrade" if is_upgraded else _OTHER_DATABASE
@@ -69,64 +72,72 @@ def why_not_streaming(source: Position, follower: Position) -> str | None:
     return "it has fallen so far behind that the source has removed WAL" if follower.lsn < source.oldest_wal else None
 
 
-def follow_command(own: Pairing) -> str:
-    return "haop follow" if own.url else f"haop follow ssh://USER@{own.peer}/FOLDER"
+def follow_command(paired: Pairing) -> str:
+    """Return the `haop follow` command to suggest, with a placeholder URL if none is recorded."""
+    return "haop follow" if paired.url else f"haop follow ssh://USER@{paired.peer}/FOLDER"
 
 
 def last_commit(at: float | None) -> str:
+    """Describe the time of the follower's last commit."""
     if at:
         return f"the last commit here is of {moment(at)}"
     return "it has replayed no commit since it was cloned"
 
 
-def last_files(state: FileSyncStatus | None) -> str:
-    """By the source's clock, like the last commit."""
-    if state and state.copied_at is not None:
-        return f"the application's files here are of {moment(state.source_time)}"
+def last_files(status: FileSyncStatus | None) -> str:
+    """Describe the time of the last complete sync, by the source's clock like the last commit."""
+    if status and status.copied_at is not None:
+        return f"the application's files here are of {moment(status.source_time)}"
     return "there is no complete copy of the application's files here"
 
 
 def moment(at: float) -> str:
+    """Format seconds since 1970 as a time in UTC."""
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def _stale_follower(own: Pairing, services: Sequence[str]) -> Finding:
-    """A note, so that no deployment's script fails for it. The follower raises the alert."""
-    message = f"the follower {own.peer} lacks the image that runs here for {', '.join(services)}; there: haop follow"
+def _stale_follower(paired: Pairing, services: Sequence[str]) -> Finding:
+    """Return the source's finding that the follower lacks images.
+
+    It is a note, so that no deployment's script fails for it. The follower raises the alert.
+    """
+    message = f"the follower {paired.peer} lacks the image that runs here for {', '.join(services)}; there: haop follow"
     return Finding(code="follower-images-stale", severity=Severity.INFO, message=message)
 
 
-def _silence(own: Pairing, contact: Contact) -> str:
+def _silence(paired: Pairing, contact: Contact) -> str:
     why = f" ({contact.problem})" if contact.problem else ""
-    return f"{own.peer} has not answered for {elapsed_seconds(contact.at - contact.seen_at)}{why}"
+    return f"{paired.peer} has not answered for {elapsed_seconds(contact.at - contact.seen_at)}{why}"
 
 
-def _silent_source(own: Pairing, contact: Contact) -> Finding:
+def _silent_source(paired: Pairing, contact: Contact) -> Finding:
     files = f"; {last_files(contact.own.files.state)}" if contact.own.files else ""
     return Finding(
         code="source-silent",
         severity=Severity.ERROR,
-        message=f"{_silence(own, contact)}; {last_commit(contact.last_commit)}{files}",
-        hint=f"if your application still works, check the network; if {own.peer} is lost, make sure that it is off; "
+        message=f"{_silence(paired, contact)}; {last_commit(contact.last_commit)}{files}",
+        hint=f"if your application still works, check the network; if {paired.peer} is lost, make sure that it is off; "
         f"then on the follower, in its folder: {ACCEPT_LOSS}",
     )
 
 
-def _silent_follower(own: Pairing, contact: Contact) -> Finding:
-    is_unfenced = own.awaits_divergence and not (contact.theirs and contact.theirs.term == own.term)
+def _silent_follower(paired: Pairing, contact: Contact) -> Finding:
+    is_unfenced = paired.awaits_divergence and not (contact.theirs and contact.theirs.term == paired.term)
     effect = "if it starts and cannot reach this machine, it takes writes, too"
     return Finding(
         code="follower-silent",
         severity=Severity.WARNING,
-        message=f"{_silence(own, contact)}; {effect if is_unfenced else 'newer commits are only on this machine'}",
-        hint=f"check {own.peer} and the network; if it will not return: haop follow --stop",
+        message=f"{_silence(paired, contact)}; {effect if is_unfenced else 'newer commits are only on this machine'}",
+        hint=f"check {paired.peer} and the network; if it will not return: haop follow --stop",
     )
 
 
-def _of_both(own: Pairing, contact: Contact, source: Report, follower: Report, first_node: str) -> Iterator[Finding]:
-    follows = own.stage is Stage.FOLLOWER
-    name, there = ("this follower", "") if follows else (f"the follower {own.peer}", f"on {own.peer}: ")
-    again = follow_command(own) if follows else "haop follow"
+def _replication_findings(
+    paired: Pairing, contact: Contact, source: Report, follower: Report, first_node: str
+) -> Iterator[Finding]:
+    follows = paired.stage is Stage.FOLLOWER
+    name, there = ("this follower", "") if follows else (f"the follower {paired.peer}", f"on {paired.peer}: ")
+    again = follow_command(paired) if follows else "haop follow"
 
     def broken(why: str, hint: str) -> Finding:
         message = f"{name} receives no commits: {why}"
@@ -136,12 +147,12 @@ def _of_both(own: Pairing, contact: Contact, source: Report, follower: Report, f
     if follower.stage.claims_writes:
         if follower.term == source.term:
             hint = "stop the application; on the machine with the wrong data: haop down"
-            message = f"{own.peer} takes writes, too"
+            message = f"{paired.peer} takes writes, too"
             yield Finding(code="two-primaries", severity=Severity.ERROR, message=message, hint=hint)
     elif follower.stage is not Stage.FOLLOWER:
         yield broken("it is fenced", "haop follow")
     elif not source.position:
-        yield from _no_primary(own, source) if follows else ()
+        yield from _no_primary(paired, source) if follows else ()
     elif source.cloned:
         message = f"{name} is being cloned: {size(source.cloned[0])} of about {size(source.cloned[1])}"
         yield Finding(code="follower-broken", severity=Severity.WARNING, message=message, hint="wait for it")
@@ -172,7 +183,7 @@ def _of_both(own: Pairing, contact: Contact, source: Report, follower: Report, f
         yield Finding(code="versions-differ", severity=Severity.INFO, message=message, hint=there + again)
 
 
-def _stopped(own: Pairing, work: str) -> Finding:
+def _stopped(paired: Pairing, work: str) -> Finding:
     hint: str
     if work == STACK_STOPPED:
         why, hint = "with the application's stack", "start the stack there: docker compose up --detach"
@@ -180,16 +191,16 @@ def _stopped(own: Pairing, work: str) -> Finding:
         why, hint = "on purpose", Hint("start it there: haop up", "up")
     else:
         why, hint = f"by haop {work}", "wait for that command; see the state there: haop status"
-    message = f"{own.peer} answers, but its database was stopped {why}"
+    message = f"{paired.peer} answers, but its database was stopped {why}"
     return Finding(code="source-stopped", severity=Severity.WARNING, message=message, hint=hint)
 
 
-def _no_primary(own: Pairing, source: Report) -> Iterator[Finding]:
+def _no_primary(paired: Pairing, source: Report) -> Iterator[Finding]:
     if source.work and source.stage.claims_writes:
-        yield _stopped(own, source.work)
+        yield _stopped(paired, source.work)
         return
-    message = f"{own.peer} has no primary"
+    message = f"{paired.peer} has no primary"
     hint: str = Hint(f"repair it there: haop up; if that fails, here: {ACCEPT_LOSS}", "up")
     if source.stage is Stage.YIELDED:
-        message, hint = f"{own.peer} has stopped for a hand-over that is not complete", "complete it: haop promote"
+        message, hint = f"{paired.peer} has stopped for a hand-over that is not complete", "complete it: haop promote"
     yield Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint)

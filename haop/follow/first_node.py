@@ -19,23 +19,26 @@ _ATTEMPTS = 12
 
 
 def promote(cluster: Cluster, *, is_lossless: bool) -> Cluster:
-    """Returns the cluster with the passwords that the primary has. Safe to repeat."""
+    """Promote the follower's node, and return the cluster with the new primary's passwords. Safe to repeat."""
     with ExitStack() as access:
         _end_recovery(cluster, access, is_lossless=is_lossless)
         endpoint = cluster.runtime.endpoint(cluster.project.spec.nodes[0].name)
         with connected(endpoint, cluster.accounts.admin, answer_seconds=30) as primary:
-            settled = passwords.reconcile(cluster, primary)
+            reconciled = passwords.reconcile(cluster, primary)
             _warn_of_limits(primary)
-    if settled is not cluster:
-        settled = apply(settled, NO_PROGRESS).cluster
-    if settled.project.spec.application.shares_machine:
+    if reconciled is not cluster:
+        reconciled = apply(reconciled, NO_PROGRESS).cluster
+    if reconciled.project.spec.application.shares_machine:
         with tolerated("the application's password was not examined"):
-            adoption_steps.set_new_passwords(settled)
-    return settled
+            adoption_steps.set_new_passwords(reconciled)
+    return reconciled
 
 
 def _end_recovery(cluster: Cluster, access: ExitStack, *, is_lossless: bool) -> None:
-    """Until the last record is replayed, haop's password may change, and a raised setting may end the server."""
+    """Promote the node, with retries, and with a certificate if the node refuses haop's password.
+
+    Until the last record is replayed, haop's password may change, and a raised setting may end the server.
+    """
     for left in reversed(range(_ATTEMPTS)):
         try:
             follower.engine_of(cluster).promote_follower(is_lossless=is_lossless)
@@ -58,7 +61,10 @@ def _use_certificate(cluster: Cluster, access: ExitStack) -> None:
 
 
 def _warn_of_limits(primary: BoundedConnection) -> None:
-    """The node script raises them only for a standby. Whether the source has lowered one on purpose is unknown."""
+    """Warn of limits, such as `max_connections`, that the next restart would lower.
+
+    The node script raises them only for a standby. Whether the source has lowered one on purpose is unknown.
+    """
     if limits := [f"{each.name} = {each.current}" for each in settings.read_pending(primary) if each.lowered]:
         _LOG.warning(
             "the next restart lowers limits that the other machine had; to keep them, write under "

@@ -89,7 +89,7 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
         feature.before_up(cluster)
     runtime.check(cluster.settings())
     sizing.require_memory(project.spec)
-    Cluster.of(project.whole).services()  # a promotion must find their certificates in the applied copy
+    Cluster.of(project.whole).services()  # a promotion must find their certificates in the applied configuration
     services = cluster.services()
     cluster, outdated = apply(cluster, progress, services)
     if changes:
@@ -105,33 +105,34 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
 
 
 def create_repositories(cluster: Cluster) -> None:
+    """Create the folders of the backup repositories that the cluster needs after a promotion."""
     spec = cluster.project.whole.spec
     for archive in archives(spec.sidecars).values():
         helpers.ensure_folder(cluster.runtime.containers(archive.name), node_image(spec), archive.repository)
 
 
 def plan_rebuild(cluster: Cluster, node: str) -> str:
-    """The plan, in a sentence.
+    """Return the sentence that describes a rebuild of the follower's node.
 
     Raises:
         Refused: the source does not answer, or has data of another cluster.
     """
     project = cluster.project
-    own, contact = pairing.read(project.records), pairing.contact(project.records)
-    assert own
+    paired, contact = pairing.read(project.records), pairing.contact(project.records)
+    assert paired
     cluster.require_node(node)
-    if own.is_ended or not (contact and contact.theirs and contact.theirs.position) or contact.is_silent:
-        raise Refused(f"{own.peer} has no primary that could be cloned", hint="see why: haop status")
+    if paired.is_ended or not (contact and contact.theirs and contact.theirs.position) or contact.is_silent:
+        raise Refused(f"{paired.peer} has no primary that could be cloned", hint="see why: haop status")
     if contact.own.position and contact.own.position.system != contact.theirs.position.system:
-        raise Refused(f"{own.peer} has another database than this machine", hint="see what to do: haop status")
+        raise Refused(f"{paired.peer} has another database than this machine", hint="see what to do: haop status")
     return (
-        f"clone {own.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept; "
-        f"run haop check on {own.peer} first: if a table is damaged there, {node} may have the only good copy"
+        f"clone {paired.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept; "
+        f"run haop check on {paired.peer} first: if a table is damaged there, {node} may have the only good copy"
     )
 
 
 def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:
-    """Stop what only the cluster that takes the writes may run: two would upload backups."""
+    """Stop the nodes and sidecars that only a source may run: two machines would upload backups."""
     whole = cluster.project.whole.spec
     for name in reversed(whole.as_follower().resting):
         if name in whole.sidecars or not sidecars_only:
@@ -139,7 +140,7 @@ def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:
 
 
 def cloning(project: Project) -> Iterator[Work]:
-    """The progress of a base backup, as the source reports it."""
+    """Yield the progress of a base backup, as the source reports it."""
     if (contact := pairing.contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
         yield Work("clone", cloned[0], f"{size(cloned[0])} of about {size(cloned[1])}")
 
@@ -162,7 +163,7 @@ def await_contact(project: Project, is_enough: Callable[[Contact], bool], second
 
 
 def is_settled(contact: Contact) -> bool:
-    """Whether the node streams and has caught up, or waiting cannot help."""
+    """Return whether the node streams and has caught up, or waiting cannot help."""
     here, there = contact.own.position, contact.theirs and contact.theirs.position
     if contact.own.is_ended or (contact.is_silent and contact.problem):
         return True
@@ -181,7 +182,7 @@ def _needs_restart(cluster: Cluster) -> bool:
 
 
 def turn_around(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
-    """Make a superseded cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
+    """Make a demoted cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
     project = cluster.project
     pairing.update(project.records, lambda each: replace(each, stage=pairing.Stage.FOLLOWER))
     cluster, outdated = prepare(cluster.in_its_role(), progress)

@@ -24,20 +24,23 @@ _STOP_SECONDS = 3600.0
 
 
 class HandOver:
-    def __init__(self, cluster: Cluster, chosen: Plan, operator: Operator) -> None:
-        self._cluster, self._chosen, self._operator = cluster, chosen, operator
-        self._peer, self._is_planned = chosen.peer, chosen.way is Way.PLANNED
-        self._said = {*chosen.lines}
+    def __init__(self, cluster: Cluster, plan: Plan, operator: Operator) -> None:
+        self._cluster, self._plan, self._operator = cluster, plan, operator
+        self._peer, self._is_planned = plan.peer, plan.way is Way.PLANNED
+        self._shown_lines = {*plan.lines}
 
     def run(self, prepare: Callable[[Cluster], None]) -> bool:
-        """Returns whether the node has the source's last record. `prepare` finds the source's Compose files here."""
-        if not self._chosen.ends_outage:
-            # So that the last round is short. If it would fail beside a running application, this one does.
-            self._sync_files(is_last=not self._chosen.stops_application)
+        """Stop the source, and return whether the follower's node has the source's last WAL record.
+
+        `prepare` is called once the source's Compose files are here.
+        """
+        if not self._plan.ends_outage:
+            # So that the last sync is short. If it would fail beside a running application, this one does.
+            self._sync_files(is_last=not self._plan.stops_application)
             self._require_all_mounts()
             prepare(self._cluster)
         has_primary = self._catch_up()
-        if self._chosen.stops_application:
+        if self._plan.stops_application:
             with self._application_stopped():
                 self._sync_files(is_last=True)
                 return self._stop_writes(has_primary=has_primary)
@@ -47,26 +50,29 @@ class HandOver:
         return is_lossless
 
     def _require_all_mounts(self) -> None:
-        """A deployment, or its Compose files, may have arrived after the plan."""
-        own = pairing.read(self._cluster.project.records)
-        assert own
+        """Check again for mounts that are not synced: refuse if the promotion can wait, or else warn.
+
+        A deployment, or its Compose files, may have arrived after the plan.
+        """
+        paired = pairing.read(self._cluster.project.records)
+        assert paired
         reporting.ask_source(self._cluster.project)
-        self._warn_if_new(lacking(self._cluster.project, own, can_wait=self._chosen.can_wait))
+        self._warn_if_new(lacking(self._cluster.project, paired, can_wait=self._plan.can_wait))
 
     def _warn_if_new(self, lines: Iterable[str]) -> None:
         for line in lines:
-            if line not in self._said:
-                self._said.add(line)
+            if line not in self._shown_lines:
+                self._shown_lines.add(line)
                 self._operator.warn(line)
 
     def _sync_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:
         if not synced_mounts.active(self._cluster.project):
             return
         try:
-            state = containers.sync_now(self._cluster, self._operator, is_last=is_last)
+            status = containers.sync_now(self._cluster, self._operator, is_last=is_last)
         except HaopError as error:
             hint = f"{self._peer} keeps the files that are missing here; see there: haop status"
-            if self._chosen.ends_outage or not self._is_planned:
+            if self._plan.ends_outage or not self._is_planned:
                 self._operator.warn(f"the last files of {self._peer} may be missing here: {error.message}", hint)
                 return
             if not has_yielded:
@@ -74,10 +80,10 @@ class HandOver:
                 hint = Hint(f"{error.hint or 'repeat the command'}; or {without_files}", includes=[error.hint])
             raise HaopError(error.message, hint=hint) from error
         if is_last:
-            self._warn_if_new(differences(state))
+            self._warn_if_new(differences(status))
 
     def _catch_up(self) -> bool:
-        """Returns whether the source has a primary."""
+        """Request a checkpoint on the source and wait for its replay; return whether the source has a primary."""
         cluster, name = self._cluster, self._cluster.project.spec.nodes[0].name
         with self._operator.step(f"checkpoint on {self._peer}; catch up"):
             answer = self._ask("prepare", _STOP_SECONDS, must_follow=self._is_planned)
@@ -89,7 +95,10 @@ class HandOver:
         return bool(answer["primary"])
 
     def _await_stream(self, position: Lsn) -> None:
-        """On its way there the node may restart for a setting, and refuse haop until it has replayed a password."""
+        """Wait for the node to stream and catch up, unless it streams at `position` already.
+
+        Meanwhile the node may restart for a setting, and refuse haop until it has replayed a password.
+        """
         cluster, name = self._cluster, self._cluster.project.spec.nodes[0].name
         found = cluster.engine.observe()
         if found.streams(name, from_elsewhere=True) and found.standbys[0].server.lsn >= position:
@@ -101,7 +110,10 @@ class HandOver:
 
     @contextmanager
     def _application_stopped(self) -> Iterator[None]:
-        """Unless the source yields meanwhile, it starts the application again."""
+        """Keep the source's application stopped during the block.
+
+        Unless the source yields meanwhile, it starts the application again.
+        """
 
         def renew() -> None:
             with suppress(HaopError):  # the source refuses to yield if the lease has ended
@@ -126,9 +138,9 @@ class HandOver:
 
     def _stop_writes(self, *, has_primary: bool) -> bool:
         with self._operator.step(f"stop and fence {self._peer}"):
-            needs_lease = self._is_planned and self._chosen.stops_application
-            ended = self._ask("yield", _STOP_SECONDS, must_follow=self._is_planned, needs_lease=needs_lease)
-            if self._has_last_record(ended, wait=self._is_planned or has_primary):
+            needs_lease = self._is_planned and self._plan.stops_application
+            shutdown = self._ask("yield", _STOP_SECONDS, must_follow=self._is_planned, needs_lease=needs_lease)
+            if self._has_last_record(shutdown, wait=self._is_planned or has_primary):
                 return True
             if self._is_planned:
                 message = f"{self._peer} has stopped, but its last commits may not have arrived"
@@ -136,13 +148,16 @@ class HandOver:
                 raise HaopError(message, hint=hint)
         return False
 
-    def _has_last_record(self, ended: Mapping[str, Any], *, wait: bool) -> bool:
-        """A position proves nothing on another timeline."""
+    def _has_last_record(self, shutdown: Mapping[str, Any], *, wait: bool) -> bool:
+        """Return whether the node has received the source's shutdown checkpoint.
+
+        A position proves nothing on another timeline.
+        """
         standbys = self._cluster.engine.observe().standbys
-        if not (ended["last"] and standbys):
+        if not (shutdown["last"] and standbys):
             return False
-        server, last = standbys[0].server, Lsn.parse(ended["last"])
-        if (server.system_identifier, server.timeline) != (ended["system"], ended["timeline"]):
+        server, last = standbys[0].server, Lsn.parse(shutdown["last"])
+        if (server.system_identifier, server.timeline) != (shutdown["system"], shutdown["timeline"]):
             return False
         with suppress(HaopError):  # the caller reports that commits may be missing
             if wait or server.wal_end > last:

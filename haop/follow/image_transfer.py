@@ -16,7 +16,10 @@ from haop.system.progress import Progress
 
 
 def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
-    """The name that the source's image has here. A tag may mean another image on this machine, which keeps it."""
+    """Get the image of the source's nodes, and return its name on this machine.
+
+    A tag may mean another image on this machine, which then keeps the tag.
+    """
     docker = Containers("", None)
     own_name = f"haop-follower:{image.id.rpartition(':')[2][:12]}"
     if name := next((each for each in (image.name, own_name) if images.is_same(docker, each, image)), None):
@@ -39,7 +42,7 @@ def provide(docker: Containers, remote: Remote | None, image: Image, name: str, 
 
 
 def provide_for_idle_service(remote: Remote, image: ServiceImage, project: ComposeProject, operator: Operator) -> None:
-    """For a service that the source does not run: get the image that it would start with. A failure is a warning."""
+    """Get the image of a service that the source does not run. A failure is a warning."""
     docker, name = Containers("", None), Site.of(project).named(image.name)
     try:
         if images.is_same(docker, name, image.theirs) if image.theirs else docker.has_image(name):
@@ -58,7 +61,7 @@ def provide_for_idle_service(remote: Remote, image: ServiceImage, project: Compo
 
 def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Callable[[str], None]) -> str:
     """Find the image on this machine, in its registry, or through ssh. Returns a reference to it."""
-    if found := _present(docker, image):
+    if found := _find_local(docker, image):
         return found
     why = "no registry has it"
     for published in image.published:
@@ -71,12 +74,12 @@ def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Call
     if not remote:
         raise HaopError(why)
     remote.fetch_image(image.id, report)
-    if found := _present(docker, image):
+    if found := _find_local(docker, image):
         return found
     raise HaopError(f"the image {image.name} has not arrived", hint="repeat the command")
 
 
-def _present(docker: Containers, image: Image) -> str | None:
+def _find_local(docker: Containers, image: Image) -> str | None:
     with engine.translate_errors("list images"):
         references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
     return next((each for each in references if images.is_same(docker, each, image)), None)

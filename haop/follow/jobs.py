@@ -20,7 +20,10 @@ def started(
     *,
     server: Endpoint | None = None,
 ) -> Iterator[RunningJob]:
-    """Only a step that copies a `server` has a network and passwords."""
+    """Start a step of a script on a node's disk, and yield the running job.
+
+    Only a step that clones a `server` has a network and passwords.
+    """
     if server:
         user = cluster.secrets.replication_user.replace("'", "\\'")
         primary = f"host={server.host} port={server.port} user='{user}' application_name={FOLLOWER}"

@@ -17,28 +17,34 @@ from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
-_OF_NODES = ("postgres.", "compose")
-_OF_DURABILITY = ("cluster", "backup")
+_NODE_TABLES = ("postgres.", "compose")
+_DURABILITY_TABLES = ("cluster", "backup")
 
 
 def take(cluster: Cluster, progress: Progress) -> Cluster:
-    """Apply the changes while the node is still a standby, so that the application sees no restart for them."""
+    """Apply the source's pending configuration changes that work here, and return the changed cluster.
+
+    The node is still a standby, so the application sees no restart for them.
+    """
     if not (changes := configuration.pending(cluster.project)):
         return cluster
     with (
         tolerated("going on without the source's last settings and passwords", Refused),
         progress.step(f"take over from the source: {', '.join(changes.names)}"),
     ):
-        parts = _fitting(cluster, changes)
+        parts = _acceptable_parts(cluster, changes)
         if not cluster.project.spec.follows:  # 0.3.0 took them after the promotion, and was interrupted
-            return _with(cluster, changes, parts)
+            return _with_changes(cluster, changes, parts)
         cluster = _apply_what_starts(cluster, changes, parts, progress)
         changes.note_applied(cluster.project)
     return cluster
 
 
 def without_unfit_sidecars(cluster: Cluster, before: ClusterSpec, progress: Progress) -> Cluster:
-    """Create the services that are new to this machine. One whose image cannot be had must not cost the standby."""
+    """Create the sidecars that are new to this machine, and return the cluster without any that fail.
+
+    A sidecar whose image cannot be had must not cost the standby.
+    """
     for name, sidecar in cluster.project.spec.sidecars.items():
         if name in before.sidecars or name not in cluster.project.spec.sidecars or sidecar.runs_on_follower:
             continue
@@ -52,12 +58,15 @@ def without_unfit_sidecars(cluster: Cluster, before: ClusterSpec, progress: Prog
     return cluster
 
 
-def _with(cluster: Cluster, changes: Pending, parts: Sequence[str]) -> Cluster:
+def _with_changes(cluster: Cluster, changes: Pending, parts: Sequence[str]) -> Cluster:
     return cluster.edited(changes.variables, changes.settings(parts))
 
 
-def _fitting(cluster: Cluster, changes: Pending) -> list[str]:
-    """The parts for which `haop up` would not refuse. A problem that the cluster has anyway is not theirs."""
+def _acceptable_parts(cluster: Cluster, changes: Pending) -> list[str]:
+    """Return the changed parts of `haop.toml` that `haop up` would accept.
+
+    A problem that the cluster has anyway does not count against a part.
+    """
     if not changes.parts or not _problem(cluster, changes.variables, changes.settings(changes.parts)):
         return changes.parts
     usual, kept = _problem(cluster), list[str]()
@@ -82,10 +91,13 @@ def _problem(cluster: Cluster, *edits: Edit) -> str | None:
 
 
 def _apply_what_starts(cluster: Cluster, changes: Pending, parts: Sequence[str], progress: Progress) -> Cluster:
-    """Only a start shows that a library, huge pages, a mounted folder or an image are missing."""
+    """Apply the changed parts of `haop.toml`, and drop parts until the node starts.
+
+    Only a start shows that a library, huge pages, a mounted folder or an image are missing.
+    """
     failed = list[str]()  # texts of haop.toml, which may have reached the folder
     while True:
-        wanted = _with(cluster, changes, parts)
+        wanted = _with_changes(cluster, changes, parts)
         text = wanted.project.config
         undo = [Edit(CONFIG, partial(configuration.merged, each, theirs=text)) for each in failed]
         restart = bool(failed) or wanted.settings() != cluster.settings()
@@ -94,16 +106,19 @@ def _apply_what_starts(cluster: Cluster, changes: Pending, parts: Sequence[str],
         except HaopError as error:
             if not parts:
                 raise
-            dropped = _suspects(parts)
+            dropped = _parts_to_drop(parts)
             _warn(dropped, error.message)
         failed.append(text)
         parts = [part for part in parts if part not in dropped]
 
 
-def _suspects(parts: Sequence[str]) -> Sequence[str]:
-    """The tables that decide the durability are the last ones."""
-    of_nodes = [part for part in parts if part.startswith(_OF_NODES)]
-    of_services = [part for part in parts if not part.startswith(_OF_DURABILITY)]
+def _parts_to_drop(parts: Sequence[str]) -> Sequence[str]:
+    """Return the parts of `haop.toml` to drop after a failed start.
+
+    The tables that decide the durability are the last ones.
+    """
+    of_nodes = [part for part in parts if part.startswith(_NODE_TABLES)]
+    of_services = [part for part in parts if not part.startswith(_DURABILITY_TABLES)]
     return of_nodes or of_services or parts
 
 

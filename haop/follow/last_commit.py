@@ -10,7 +10,10 @@ from haop.system.tolerance import tolerated
 
 
 def find(cluster: Cluster) -> float | None:
-    """In seconds since 1970. It is read from the WAL: the server may be stopped, behind, or refuse haop's password."""
+    """Return the time of the follower's last commit, in seconds since 1970; None if it is unknown.
+
+    The time is read from the WAL: the server may be stopped, behind, or refuse haop's password.
+    """
     node = cluster.project.spec.nodes[0].name
     with (
         tolerated(f"{node} may have later commits than the one that is named"),

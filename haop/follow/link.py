@@ -46,13 +46,16 @@ class Link:
         self._exchange = Exchange(records, secrets, peer, first)
 
     async def run(self) -> None:
-        """Run until another certificate is to be admitted, or none. The process must end then, with its sessions."""
+        """Serve the link's ports until the peer's certificate changes or is removed.
+
+        The process must end then, with its sessions.
+        """
         async with AsyncExitStack() as opened, asyncio.TaskGroup() as tasks:
             listeners = [asyncio.start_server(self._tell_role, EVERY_ADDRESS, _ROLE_PORT)]
             if self._certificate:
                 tls = channel.tls(self._records, self._certificate, is_server=True)
                 listeners += [
-                    asyncio.start_server(self._to_source, EVERY_ADDRESS, LINK_ADDRESS.port),
+                    asyncio.start_server(self._relay_to_source, EVERY_ADDRESS, LINK_ADDRESS.port),
                     asyncio.start_server(
                         self._serve,
                         EVERY_ADDRESS,
@@ -72,19 +75,19 @@ class Link:
 
     async def _take_turns(self) -> None:
         while True:
-            with suppress(Refused):  # the relation has ended
+            with suppress(Refused):  # the pairing has ended
                 await asyncio.to_thread(self._exchange.take_turn)
             await asyncio.sleep(INTERVAL_SECONDS)
 
     async def _tell_role(self, reader: _Reader, writer: _Writer) -> None:
-        """Answers a login with an error, in PostgreSQL's protocol: the nodes' image may have only psql."""
+        """Tell a node its role, as a login error in PostgreSQL's protocol: the nodes' image may have only psql."""
         with closing(writer), suppress(OSError), tolerated("a node was not given its role"):
             await asyncio.wait_for(reader.read(CHUNK), channel.CONNECT_SECONDS)
             fields = f"SFATAL\0C08004\0Mhaop: role {self._exchange.role}\0\0".encode()
             writer.write(b"E" + struct.pack("!I", len(fields) + 4) + fields)
             await writer.drain()
 
-    async def _to_source(self, reader: _Reader, writer: _Writer) -> None:
+    async def _relay_to_source(self, reader: _Reader, writer: _Writer) -> None:
         with closing(writer), suppress(OSError), tolerated("a session was not passed to the source"):
             if not self._peer or self._exchange.own().stage is not Stage.FOLLOWER:
                 return
@@ -98,7 +101,11 @@ class Link:
         with closing(writer), suppress(OSError, ValueError, KeyError):
             request = json.loads(await asyncio.wait_for(reader.readline(), 2 * channel.CONNECT_SECONDS))
             try:
-                streams = {"postgres": self._to_primary, "files": self._to_guard_of_files, "rsync": _to_rsync}
+                streams = {
+                    "postgres": self._relay_to_primary,
+                    "files": self._relay_to_file_sync,
+                    "rsync": _relay_to_rsync,
+                }
                 if stream := streams.get(request["ask"]):
                     await stream(reader, writer)
                     return
@@ -108,18 +115,25 @@ class Link:
             writer.write(channel.line(answer))
             await writer.drain()
 
-    async def _to_primary(self, reader: _Reader, writer: _Writer) -> None:
+    async def _relay_to_primary(self, reader: _Reader, writer: _Writer) -> None:
         with suppress(FileNotFoundError):
             if FOLLOWER_HOLD.path(self._records).stat().st_mtime > time.time():
                 return
-        own = self._exchange.own()
-        if own.stage is Stage.SOURCE and not own.is_ended and (node := await asyncio.to_thread(self._exchange.observe)):
+        paired = self._exchange.own()
+        if (
+            paired.stage is Stage.SOURCE
+            and not paired.is_ended
+            and (node := await asyncio.to_thread(self._exchange.observe))
+        ):
             address = servers.address(node.name)
             near_reader, near_writer = await asyncio.open_connection(address.host, address.port, limit=CHUNK)
             await relay((reader, near_writer), (near_reader, writer))
 
-    async def _to_guard_of_files(self, reader: _Reader, writer: _Writer) -> None:
-        """This container has none of the application's files: see `application/protocol.py`."""
+    async def _relay_to_file_sync(self, reader: _Reader, writer: _Writer) -> None:
+        """Relay a request for files to the guard.
+
+        This container has none of the application's files: see `haop/file_sync/protocol.py`.
+        """
         try:
             near_reader, near_writer = await asyncio.open_unix_connection(SYNC_SOCKET.path(self._records))
         except OSError as error:
@@ -148,10 +162,13 @@ class Link:
         )
 
     def _concede(self, term: int) -> Mapping[str, Any]:
-        """The other cluster takes back the writes that it has yielded: a promotion that has begun here must fail."""
+        """Raise a follower's term to `term`, and answer with this machine's stage.
 
-        def conceded(own: Pairing) -> Pairing:
-            return replace(own, term=max(own.term, term)) if own.stage is Stage.FOLLOWER else own
+        The other cluster takes back the writes that it has yielded: a promotion that has begun here must fail.
+        """
+
+        def conceded(paired: Pairing) -> Pairing:
+            return replace(paired, term=max(paired.term, term)) if paired.stage is Stage.FOLLOWER else paired
 
         return {"stage": pairing.update(self._records, conceded).stage}
 
@@ -167,7 +184,10 @@ class Link:
             ) from error
 
     async def _ask_guard(self, request: Mapping[str, Any]) -> Any:
-        """Only the guard can stop and fence nodes: this container is open to the network."""
+        """Pass a request to this machine's guard, and return the answer.
+
+        Only the guard can stop and fence nodes: this container is open to the network.
+        """
         try:
             reader, writer = await asyncio.open_unix_connection(GUARD_SOCKET.path(self._records))
             with closing(writer):
@@ -177,8 +197,11 @@ class Link:
             raise Refused("its guard does not answer", hint=only_up("there")) from error
 
 
-async def _to_rsync(reader: _Reader, writer: _Writer) -> None:
-    """The daemon has just been started, and may not listen yet."""
+async def _relay_to_rsync(reader: _Reader, writer: _Writer) -> None:
+    """Relay a connection to the source's rsync daemon.
+
+    The daemon has just been started, and may not listen yet.
+    """
     async with asyncio.timeout(protocol.SILENT_SECONDS):
         while True:
             with suppress(ConnectionRefusedError):

@@ -15,13 +15,16 @@ from haop.system.waiting import meanwhile
 
 
 def is_needed(cluster: Cluster, offer: Offer) -> bool:
-    """Whether the source has another version or another system identifier than the data here."""
+    """Return whether the source has another version or another system identifier than the data here."""
     is_other_version = cluster.project.spec.postgres != files.specification(offer.files[CONFIG]).postgres
     return is_other_version or divergence.is_other_database(cluster, offer.system)
 
 
 def replace_data(cluster: Cluster, offer: Offer, image: str, progress: Progress) -> Cluster:
-    """Clone beside the node, which serves reads meanwhile. Returns the cluster with the new version and that image."""
+    """Replace the node's data by a new clone, and return the cluster with the source's version and `image`.
+
+    The node serves reads while the clone is made.
+    """
     cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
     postgres = files.specification(offer.files[CONFIG]).postgres
     new = cluster.edited(

@@ -73,17 +73,19 @@ class Offer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Admission:
+    """The source's answer once it has admitted a follower."""
+
     certificate: str
     term: int
     files: Mapping[str, str] = field(repr=False)
 
 
 def describe(cluster: Cluster) -> Offer:
-    """Changes nothing.
+    """Return the offer that describes this cluster to a follower. Changes nothing.
 
     Raises:
         Refused: this cluster cannot be a source.
-        NoPrimary: it has none.
+        NoPrimary: the cluster has no primary.
     """
     project = cluster.project
     if project.spec.deployment is not COMPOSE:
@@ -92,8 +94,8 @@ def describe(cluster: Cluster) -> Offer:
             f'only a cluster with runtime = "compose" can be followed, not "{project.spec.runtime}"', hint=hint
         )
     unfinished.require_allowed(project, "up", changing=True)
-    if (own := pairing.read(project.records)) and own.stage is not Stage.SOURCE:
-        raise Refused(f"it is the follower of {own.peer}", hint=f"haop status; name {own.peer} in the URL")
+    if (paired := pairing.read(project.records)) and paired.stage is not Stage.SOURCE:
+        raise Refused(f"it is the follower of {paired.peer}", hint=f"haop status; name {paired.peer} in the URL")
     require_guard_service(cluster)
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("it has no primary", hint=only_up("start it"))
@@ -108,7 +110,7 @@ def describe(cluster: Cluster) -> Offer:
     if not (image := find_image(containers, container["Image"])):
         hint = "give its nodes the present image: haop upgrade"
         raise Refused("a build or a pull has dropped the image that its nodes run", hint=hint)
-    is_related = own and own.peer_certificate and not own.is_ended
+    is_paired = paired and paired.peer_certificate and not paired.is_ended
     return Offer(
         haop=__version__,
         machine=platform.node(),
@@ -119,10 +121,10 @@ def describe(cluster: Cluster) -> Offer:
         bytes=size,
         wal_limit=limit,
         port=link.port if link else None,
-        follower=own.peer if own and is_related else None,
-        follower_certificate=own.peer_certificate if own else "",
-        awaits_divergence=bool(own and own.awaits_divergence),
-        client=_client(),
+        follower=paired.peer if paired and is_paired else None,
+        follower_certificate=paired.peer_certificate if paired else "",
+        awaits_divergence=bool(paired and paired.awaits_divergence),
+        client=_ssh_client_address(),
         container=container["Id"],
         application=survey.examine(project),
         files=_files(cluster),
@@ -130,7 +132,7 @@ def describe(cluster: Cluster) -> Offer:
 
 
 def measure(cluster: Cluster, *, names: Sequence[str], exclude: Sequence[str]) -> dict[str, Size]:
-    """The sizes of these places of the offer. Changes nothing."""
+    """Return the sizes of the named mounts. Changes nothing."""
     project, node = cluster.project, cluster.project.spec.nodes[0].name
     record = recording.source_record(project, survey.examine(project, only_mounts=True), dict.fromkeys(names, False))
     container = cluster.runtime.containers(node).inspect(node)
@@ -148,9 +150,9 @@ def admit(
     chosen: Mapping[str, bool] | None = None,
     declined: Sequence[str] = (),
 ) -> Admission:
-    """Open the port for that certificate alone, in place of any other. Safe to repeat.
+    """Open the link's port for the follower's certificate, in place of any other. Safe to repeat.
 
-    `chosen` and `declined` are as for `recording.of_source`; without them no files are copied.
+    `chosen` and `declined` are as for `recording.source_record`; without them no files are copied.
 
     Raises:
         Refused: the port is in use, or `haop up` refuses.
@@ -168,13 +170,13 @@ def admit(
     linked = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=keys)))
     with audited(project, "follow --serve") as outcome:
         outcome.detail = f"admitted {machine} on port {port}"
-        own = pairing.read(project.records) or Pairing(stage=Stage.SOURCE, peer=machine)
+        paired = pairing.read(project.records) or Pairing(stage=Stage.SOURCE, peer=machine)
         if link and (not is_known or port != offer.port):
             cluster.runtime.remove(LINK)
             CONTACT.write(project.records, None)
         own_certificate = channel.own_certificate(project.records)
-        own = replace(own, awaits_divergence=own.awaits_divergence and is_known)
-        pairing.write(project.records, replace(own, peer=machine, peer_certificate=certificate, is_ended=False))
+        paired = replace(paired, awaits_divergence=paired.awaits_divergence and is_known)
+        pairing.write(project.records, replace(paired, peer=machine, peer_certificate=certificate, is_ended=False))
         SYNCED_MOUNTS.write(project, record)
         version = applied.version(project)
         try:
@@ -187,17 +189,18 @@ def admit(
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}
     if not is_known:
         stored.write(project.records, PEER_FILES, {})
-    return Admission(certificate=own_certificate, term=own.term, files=files)
+    return Admission(certificate=own_certificate, term=paired.term, files=files)
 
 
 def stamp(root: Path) -> str:
+    """Return a text that tells a project folder from a copied folder: the inode and change time of `.env`."""
     with suppress(OSError):
         found = (root / ENV).stat()
         return f"{found.st_ino} {found.st_ctime_ns}"
     return ""
 
 
-def _client() -> str | None:
+def _ssh_client_address() -> str | None:
     with suppress(ValueError):
         address = ipaddress.IPv4Address(os.environ.get("SSH_CONNECTION", "").partition(" ")[0])
         return None if address.is_loopback else str(address)
@@ -205,7 +208,10 @@ def _client() -> str | None:
 
 
 def _files(cluster: Cluster) -> dict[str, str]:
-    """As they are applied: the folder may have other passwords than the data."""
+    """Return the files of the applied configuration that a follower needs, by name.
+
+    The project folder may have other passwords than the data.
+    """
     files = dict(cluster.runtime.applied_files())
     if (adoption := ADOPTION.path(cluster.project)).exists():
         files[ADOPTION.in_project] = adoption.read_bytes()

@@ -58,28 +58,28 @@ def reconcile(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     Anybody may log in as postgres, so haop leaves that role alone, and creates its own superuser.
     """
     project, values = cluster.project, cluster.secrets.values
-    own = _own_keys(cluster)
-    keys = {role: key for role, key in (_application_keys(cluster) | own).items() if values.get(key)}
+    haop_keys = _haop_keys(cluster)
+    keys = {role: key for role, key in (_application_keys(cluster) | haop_keys).items() if values.get(key)}
     verifiers, known = roles.verifiers(primary, keys), stored.earlier_passwords(project.records)
     earlier = {role: known.get(keys[role], []) for role in verifiers}
     wanted = {role: values[keys[role]] for role in verifiers}
-    unknown = _unknown(verifiers, wanted, earlier, retired_passwords.read(project))
-    if SUPERUSER in unknown and SUPERUSER in own:
+    unknown = _roles_with_unknown_password(verifiers, wanted, earlier, retired_passwords.read(project))
+    if SUPERUSER in unknown and SUPERUSER in haop_keys:
         _LOG.warning("%s keeps its password from the other machine; haop logs in as %s instead", SUPERUSER, ADMIN)
-        del own[SUPERUSER]
-        own[ADMIN] = ADMIN_KEY
+        del haop_keys[SUPERUSER]
+        haop_keys[ADMIN] = ADMIN_KEY
         unknown.append(ADMIN)
-    retired_passwords.write(project, {role: wanted[role] for role in unknown if role not in own})
-    if renewed := [own[role] for role in unknown if role in own]:
+    retired_passwords.write(project, {role: wanted[role] for role in unknown if role not in haop_keys})
+    if renewed := [haop_keys[role] for role in unknown if role in haop_keys]:
         cluster = _with_new_passwords(cluster, renewed)
-    if ADMIN in own and ADMIN not in verifiers:
+    if ADMIN in haop_keys and ADMIN not in verifiers:
         primary.execute("SET synchronous_commit = local")  # there is no standby yet
         roles.ensure_superuser(primary, ADMIN, cluster.secrets.admin_password)
         record(project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")
     due = {role: cluster.secrets.values[key] for role, key in keys.items()}
     if project.spec.application.service:
         adoption_steps.record_passwords(cluster, verifiers, earlier)
-        due = {role: password for role, password in due.items() if role in own}
+        due = {role: password for role, password in due.items() if role in haop_keys}
     if changed := roles.ensure_passwords(primary, retired_passwords.others(project, due)):
         record(project, "change passwords", ", ".join(changed))
     for role in project.spec.roles:
@@ -89,7 +89,7 @@ def reconcile(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     return cluster
 
 
-def _own_keys(cluster: Cluster) -> dict[str, str]:
+def _haop_keys(cluster: Cluster) -> dict[str, str]:
     found = cluster.secrets
     keys = {found.values[f"{each}_USER"]: f"{each}_PASSWORD" for each in _PURPOSES}
     return keys | {found.admin_user: ADMIN_KEY if found.admin_user == ADMIN else "POSTGRES_PASSWORD"}
@@ -100,13 +100,13 @@ def _application_keys(cluster: Cluster) -> dict[str, str]:
     return {SUPERUSER: "POSTGRES_PASSWORD"} | {role: spec.password_key(role) for role in (spec.owner, *spec.roles)}
 
 
-def _unknown(
+def _roles_with_unknown_password(
     verifiers: Mapping[str, str],
     wanted: Mapping[str, str],
     earlier: Mapping[str, Sequence[str]],
     retired: Mapping[str, str],
 ) -> list[str]:
-    """The roles whose password in the data may be newer than the wanted one."""
+    """Return the roles whose password in the data may be newer than the wanted one."""
     found = []
     for role, verifier in verifiers.items():
         replaceable = [] if retired.get(role) == wanted[role] else earlier[role]

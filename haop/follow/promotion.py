@@ -32,78 +32,83 @@ COMMAND = "promote"
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
+    """The result of `haop promote`."""
+
     cluster: Cluster
     assessment: status.Assessment
     command: str | None = None  # starts the application, if that is left to the operator
     failure: HaopError | None = None  # of the application
 
 
-def run(cluster: Cluster, chosen: Plan, progress: Operator) -> Promoted:
+def run(cluster: Cluster, plan: Plan, progress: Operator) -> Promoted:
     """Promote, serve the clients, and then start the whole cluster. Safe to repeat.
 
     Raises:
         HaopError: a step failed; its hint leads on.
     """
-    project, stops_source = cluster.project, chosen.way in {Way.PLANNED, Way.FENCING}
+    project, stops_source = cluster.project, plan.way in {Way.PLANNED, Way.FENCING}
     stage = pairing.stage_of(project.records)
     if project.spec.follows or (stage is Stage.SOURCE and _was_follower(project)):
         cluster = last_changes.take(cluster, progress)
-    if chosen.way is Way.ALONE and cluster.project is not project:  # that took a while
+    if plan.way is Way.ALONE and cluster.project is not project:  # that took a while
         require_still_silent(cluster)
     with (
         # One that is resumed has not asked the other machine, which may have taken the writes back.
         running_promotion.announced(project.records) if stage is Stage.FOLLOWER else nullcontext(),
-        _Outage(cluster, chosen, progress).ended_on_error() if stops_source else nullcontext(),
+        _Outage(cluster, plan, progress).ended_on_error() if stops_source else nullcontext(),
     ):
-        return _run(cluster, chosen, progress, project.whole.spec)
+        return _run(cluster, plan, progress, project.whole.spec)
 
 
 class _Outage(outage.Outage):
-    """From here the hand-over can only be completed: the source takes the writes back by a command of its own."""
+    """Completes a hand-over that has failed after the source has stopped.
 
-    def __init__(self, cluster: Cluster, chosen: Plan, operator: Operator) -> None:
+    From here the hand-over can only be completed: the source takes the writes back by a command of its own.
+    """
+
+    def __init__(self, cluster: Cluster, plan: Plan, operator: Operator) -> None:
         super().__init__(cluster, operator)
-        self._chosen, self._operator = chosen, operator
+        self._plan, self._operator = plan, operator
 
     def cause(self) -> str | None:
         if not self._follows():
             return super().cause()
         answer = ask(self.project, {"ask": "check", "must_follow": False}, CHECK_SECONDS)
-        return f"{self._chosen.peer} has stopped" if answer.get("has_yielded") else None
+        return f"{self._plan.peer} has stopped" if answer.get("has_yielded") else None
 
     def start(self) -> None:
-        chosen = replace(self._chosen, way=self._chosen.way if self._follows() else Way.RESUME, ends_outage=True)
+        plan = replace(self._plan, way=self._plan.way if self._follows() else Way.RESUME, ends_outage=True)
         cluster = Cluster.of(load(self.project.root))  # the first attempt may have applied other passwords
-        if failure := _run(cluster, chosen, self._operator, self.project.whole.spec).failure:
+        if failure := _run(cluster, plan, self._operator, self.project.whole.spec).failure:
             raise failure
 
     def result(self) -> str:
-        return f"{super().result()}, on {self._chosen.peer if self._follows() else 'this machine'}"
+        return f"{super().result()}, on {self._plan.peer if self._follows() else 'this machine'}"
 
     def remedy(self) -> str:
-        back = f"; or take the writes back on {self._chosen.peer}: haop promote" if self._follows() else ""
+        back = f"; or take the writes back on {self._plan.peer}: haop promote" if self._follows() else ""
         return "remove the cause, then: haop promote" + back
 
     def _follows(self) -> bool:
         return pairing.stage_of(self.project.records) is Stage.FOLLOWER
 
 
-def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec) -> Promoted:
-    """`before`: without the source's last changes."""
+def _run(cluster: Cluster, plan: Plan, progress: Operator, before: ClusterSpec) -> Promoted:
+    """Carry out the plan of a promotion. `before` is the configuration without the source's last changes."""
     project = cluster.project
-    serving = Serving(project, chosen, progress)
+    serving = Serving(project, plan, progress)
     serving.record_consent()
     is_source = pairing.stage_of(project.records) is Stage.SOURCE
     if not is_source:
         with serving.despite_errors(), audited(project, COMMAND) as outcome:
-            if chosen.way is Way.TAKE_BACK:
-                _take_back(cluster, chosen)
+            if plan.way is Way.TAKE_BACK:
+                _take_back(cluster, plan)
             else:
-                cluster = _promote(cluster, chosen, serving, progress)
+                cluster = _promote(cluster, plan, serving, progress)
                 _become_source(Cluster.of(cluster.project.whole))
-            own = pairing.read(project.records)
-            outcome.detail = f"took the writes from {chosen.peer}"
-            outcome.loss = "nothing" if own and own.is_lossless else f"the commits that only {chosen.peer} has"
+            paired = pairing.read(project.records)
+            outcome.detail = f"took the writes from {plan.peer}"
+            outcome.loss = "nothing" if paired and paired.is_lossless else f"the commits that only {plan.peer} has"
     cluster = cluster.in_its_role()
     config_file.save_edits(cluster.project)  # `haop up` may have to complete it
     is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
@@ -116,10 +121,10 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
         assessment = up.up(cluster, progress, lambda _plan: may_restart and not cluster.engine.pending().lowers)
     serving.serve(cluster)
     serving.verify()
-    if chosen.way is Way.PLANNED:
-        with progress.step(f"wait for {chosen.peer} to follow"):
+    if plan.way is Way.PLANNED:
+        with progress.step(f"wait for {plan.peer} to follow"):
             follower.await_contact(cluster.project, _is_followed, 60)
-    if chosen.way is Way.PLANNED or chosen.starts_application:  # the waits have outdated the status
+    if plan.way is Way.PLANNED or plan.starts_application:  # the waits have outdated the status
         restarts = (each for each in assessment.findings if each.code == "restart-needed")  # only `up` finds it
         found = status.observe(cluster)
         assessment = replace(found, findings=(*found.findings, *restarts), refused_writes=assessment.refused_writes)
@@ -127,71 +132,82 @@ def _run(cluster: Cluster, chosen: Plan, progress: Operator, before: ClusterSpec
 
 
 def _reinstate_primary(cluster: Cluster, progress: Progress) -> None:
-    """After the writes were taken back."""
+    """Start the last primary again, if this machine has taken the writes back."""
     begun = intent.read(cluster.project)
     if begun and begun.action == COMMAND and cluster.runtime.state(LINK).state is State.RUNNING:
         with suppress(HaopError), progress.step("start the last primary"):  # `up` tries it again, and reports why
             follower.engine_of(cluster).reinstate_primary(begun.node)
 
 
-def _take_back(cluster: Cluster, chosen: Plan) -> None:
-    """The term is above any that a promotion on the other machine can have taken unseen."""
-    project, own = cluster.project, pairing.read(cluster.project.records)
-    assert own
-    request = {"ask": "concede", "term": own.term + 2}
-    if not chosen.needs_word and ask(project, request, CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
-        raise Refused(f"{own.peer} was promoted meanwhile", hint="see the state: haop status")
-    if chosen.needs_word:
-        losses.add(project, Loss(node=own.peer, timeline=0, begin=0, end=None, why="it did not answer"))
+def _take_back(cluster: Cluster, plan: Plan) -> None:
+    """Record that this former source takes the writes again, in a new term.
+
+    The term is above any that a promotion on the other machine can have taken unseen.
+    """
+    project, paired = cluster.project, pairing.read(cluster.project.records)
+    assert paired
+    request = {"ask": "concede", "term": paired.term + 2}
+    if not plan.needs_word and ask(project, request, CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
+        raise Refused(f"{paired.peer} was promoted meanwhile", hint="see the state: haop status")
+    if plan.needs_word:
+        losses.add(project, Loss(node=paired.peer, timeline=0, begin=0, end=None, why="it did not answer"))
     running_services.forget_source(project.records)  # of an earlier time as the follower
-    intent.begin(project, COMMAND, own.former_primary or project.spec.nodes[0].name)  # `up` reinstates the last primary
+    # `up` reinstates the last primary
+    intent.begin(project, COMMAND, paired.former_primary or project.spec.nodes[0].name)
     replacement.begin(project, COMMAND)
-    _claim(project, own.stage, own.term, Stage.SOURCE, own.term + 2, is_lossless=not chosen.needs_word)
+    _claim(project, paired.stage, paired.term, Stage.SOURCE, paired.term + 2, is_lossless=not plan.needs_word)
 
 
-def _claim(project: Project, before: Stage, seen: int, stage: Stage, term: int, *, is_lossless: bool) -> None:
-    def claimed(own: Pairing) -> Pairing:
-        if (own.stage, own.term) != (before, seen):
-            raise Refused(f"{own.peer} has taken the writes meanwhile", hint="see the state: haop status")
+def _claim(
+    project: Project, expected_stage: Stage, expected_term: int, stage: Stage, term: int, *, is_lossless: bool
+) -> None:
+    """Record the new stage and term; raise `Refused` unless the pairing still has the expected ones."""
+
+    def claimed(paired: Pairing) -> Pairing:
+        if (paired.stage, paired.term) != (expected_stage, expected_term):
+            raise Refused(f"{paired.peer} has taken the writes meanwhile", hint="see the state: haop status")
         return replace(
-            own, stage=stage, term=term, is_lossless=is_lossless, awaits_divergence=not is_lossless, divergence=None
+            paired, stage=stage, term=term, is_lossless=is_lossless, awaits_divergence=not is_lossless, divergence=None
         )
 
     pairing.update(project.records, claimed)
 
 
 def _was_follower(project: Project) -> bool:
-    """Whether the promotion of a follower was interrupted. Taking the writes back also leaves an intent."""
+    """Return whether the promotion of a follower was interrupted. Taking the writes back also leaves an intent."""
     replaced = replacement.read(project)
     return bool(replaced and replaced.by == COMMAND and replaced.is_interrupted and not intent.read(project))
 
 
-def _promote(cluster: Cluster, chosen: Plan, serving: Serving, progress: Operator) -> Cluster:
+def _promote(cluster: Cluster, plan: Plan, serving: Serving, progress: Operator) -> Cluster:
     project = cluster.project
-    if is_hand_over := chosen.way in {Way.PLANNED, Way.FENCING}:
-        is_lossless = HandOver(cluster, chosen, progress).run(serving.prepare)
-        _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=is_lossless)
-    elif chosen.way is Way.ALONE:
-        _claim(project, Stage.FOLLOWER, chosen.term, Stage.PROMOTING, chosen.term + 1, is_lossless=False)
-    own = pairing.read(project.records)
-    assert own
+    if is_hand_over := plan.way in {Way.PLANNED, Way.FENCING}:
+        is_lossless = HandOver(cluster, plan, progress).run(serving.prepare)
+        _claim(project, Stage.FOLLOWER, plan.term, Stage.PROMOTING, plan.term + 1, is_lossless=is_lossless)
+    elif plan.way is Way.ALONE:
+        _claim(project, Stage.FOLLOWER, plan.term, Stage.PROMOTING, plan.term + 1, is_lossless=False)
+    paired = pairing.read(project.records)
+    assert paired
     with progress.step(f"promote {project.spec.nodes[0].name}"):
         if cluster.runtime.state(LINK).state is not State.RUNNING:  # the node asks it for its role
             cluster.runtime.start(cluster.sidecar(LINK))
-        cluster = first_node.promote(cluster, is_lossless=own.is_lossless)
-    if own.awaits_divergence and (primary := cluster.engine.observe().primary):
+        cluster = first_node.promote(cluster, is_lossless=paired.is_lossless)
+    if paired.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
-        since = f", and has the commits up to {findings.moment(at)}" if (at := chosen.last_commit) else ""
+        since = f", and has the commits up to {findings.moment(at)}" if (at := plan.last_commit) else ""
         why = pairing.PROMOTED_ALONE + since
-        losses.add(project, Loss(node=own.peer, timeline=timeline, begin=begin, end=None, why=why))
+        losses.add(project, Loss(node=paired.peer, timeline=timeline, begin=begin, end=None, why=why))
     if not is_hand_over:
         serving.renew_service(cluster)
     return cluster
 
 
 def _become_source(whole: Cluster) -> None:
-    """Record what `haop up` must do. The other nodes may have data from an earlier time as the source."""
+    """Record this machine as the source, and mark its other nodes for a rebuild by `haop up`.
+
+    Those nodes may have data from an earlier time as the source.
+    """
     project, runtime = whole.project, whole.runtime
     assert runtime.data
     for node in project.spec.nodes[1:]:
@@ -203,10 +219,13 @@ def _become_source(whole: Cluster) -> None:
                 runtime.data.readmit(node.name, rebuild=True)
     replacement.begin(project, COMMAND)
     pairing.update(
-        project.records, lambda own: replace(own, stage=Stage.SOURCE) if own.stage is Stage.PROMOTING else own
+        project.records,
+        lambda paired: replace(paired, stage=Stage.SOURCE) if paired.stage is Stage.PROMOTING else paired,
     )
 
 
 def _is_followed(contact: Contact) -> bool:
-    theirs = contact.theirs
-    return bool(theirs and theirs.stage is Stage.FOLLOWER and theirs.position and theirs.position.is_streaming)
+    peer_state = contact.theirs
+    return bool(
+        peer_state and peer_state.stage is Stage.FOLLOWER and peer_state.position and peer_state.position.is_streaming
+    )

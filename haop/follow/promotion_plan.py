@@ -32,6 +32,8 @@ CHECK_SECONDS = 20.0
 
 
 class Way(Enum):
+    """The kind of a promotion."""
+
     PLANNED = auto()  # the source stops, and follows afterwards
     FENCING = auto()  # the source answers, but a planned hand-over is not possible
     ALONE = auto()  # the source does not answer
@@ -58,31 +60,31 @@ class Plan:
 
     @property
     def stops_application(self) -> bool:
-        """Whether a source that answers is asked to."""
+        """Whether a source that answers is asked to stop the application."""
         return self.starts_application and self.services is not None
 
 
 def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
-    """Ask the other machine; changes nothing.
+    """Ask the other machine, and return the plan for the database's promotion. Changes nothing.
 
     Raises:
         Refused: this cluster is no follower; or commits may be lost, and `accept_loss` is false.
     """
     project = cluster.project
-    if not (own := pairing.read(project.records)):
+    if not (paired := pairing.read(project.records)):
         hint = Hint(
             "while the primary works: haop switchover NODE; after it has failed: haop failover NODE",
             "failover",
             "switchover",
         )
         raise Refused("this cluster follows no other machine", hint=hint)
-    if own.stage.claims_writes:
-        line = f"this machine takes the writes already; to move them, run haop promote on {own.peer}"
-        if own.stage is Stage.SOURCE:
-            return Plan(Way.RESUME, own.peer, (line,))
-        return Plan(Way.RESUME, own.peer, ("complete the promotion", *_differing_files(project, own.term - 1)))
-    if own.stage is not Stage.FOLLOWER:
-        return _plan_take_back(project, own, accept_loss=accept_loss)
+    if paired.stage.claims_writes:
+        line = f"this machine takes the writes already; to move them, run haop promote on {paired.peer}"
+        if paired.stage is Stage.SOURCE:
+            return Plan(Way.RESUME, paired.peer, (line,))
+        return Plan(Way.RESUME, paired.peer, ("complete the promotion", *_differing_files(project, paired.term - 1)))
+    if paired.stage is not Stage.FOLLOWER:
+        return _plan_take_back(project, paired, accept_loss=accept_loss)
     if (version := data_version.read(project)) and version != project.spec.postgres:
         raise Refused(f"the change to PostgreSQL {version} is not applied", hint=only_up("complete it"))
     if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
@@ -90,118 +92,128 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     try:
         answer = ask(project, {"ask": "check", "must_follow": not accept_loss}, CHECK_SECONDS)
     except ConnectionFailed as error:
-        return _plan_alone(cluster, own, error.message, accept_loss=accept_loss)
+        return _plan_alone(cluster, paired, error.message, accept_loss=accept_loss)
     except Refused as error:
         raise Refused(
             error.message,
-            hint=Hint(f"{error.hint}; or switch {own.peer} off, then: {ACCEPT_LOSS}", includes=[error.hint]),
+            hint=Hint(f"{error.hint}; or switch {paired.peer} off, then: {ACCEPT_LOSS}", includes=[error.hint]),
         ) from error
-    if (obstacle := _obstacle(cluster, own, answer)) and not accept_loss:
+    if (obstacle := _obstacle(cluster, paired, answer)) and not accept_loss:
         raise obstacle
-    lines = [f"{own.peer} stops, and then follows this machine; no commit is lost"]
+    lines = [f"{paired.peer} stops, and then follows this machine; no commit is lost"]
     if obstacle:
-        lines = [obstacle.message, f"{own.peer} is fenced, and the commits that only it has are kept there"]
+        lines = [obstacle.message, f"{paired.peer} is fenced, and the commits that only it has are kept there"]
         lines.append(findings.last_commit(last_commit.find(cluster)))
-        lines += _time_of_files(project, own)
+        lines += _time_of_files(project, paired)
     elif project.spec.application.service and not synced_mounts.active(project):
         lines.append("the application's files are not copied")
     reporting.ask_source(project)
-    lines += [*answer.get("warnings", ()), *_differing_files(project, own.term)]
+    lines += [*answer.get("warnings", ()), *_differing_files(project, paired.term)]
     can_wait = bool(answer["primary"]) and not accept_loss
-    lines += lacking(project, own, can_wait=can_wait)
+    lines += lacking(project, paired, can_wait=can_wait)
     way = Way.FENCING if accept_loss else Way.PLANNED
     services = tuple(answer["services"]) if "services" in answer else None
-    question = f"Stop the writes on {own.peer}, and take them here?"
-    return Plan(way, own.peer, tuple(lines), question, term=own.term, services=services, can_wait=can_wait)
+    question = f"Stop the writes on {paired.peer}, and take them here?"
+    return Plan(way, paired.peer, tuple(lines), question, term=paired.term, services=services, can_wait=can_wait)
 
 
-def with_application(project: Project, chosen: Plan, *, start: bool | None, is_asked: bool) -> Plan:
-    """Add what happens to the application. Its start is no question of its own: a script may answer only one.
+def with_application(project: Project, promotion: Plan, *, start: bool | None, is_asked: bool) -> Plan:
+    """Return the plan, extended by what happens to the application.
+
+    The application's start is no question of its own: a script may answer only one.
 
     Args:
         project: this machine's.
-        chosen: the plan for the database.
+        promotion: the plan for the database.
         start: what a flag says.
         is_asked: a person will answer the plan's question.
 
     Raises:
         Refused: the flag asks for an application that haop does not know.
     """
-    own = pairing.read(project.records)
-    assert own
-    is_agreed, services, term = is_asked, chosen.services, own.term + 1
+    paired = pairing.read(project.records)
+    assert paired
+    is_agreed, services, term = is_asked, promotion.services, paired.term + 1
     if not override_of(project):
         if start:
             raise Refused("only an adopted application can be started", hint="omit --start-application")
         is_agreed = False
-    elif chosen.way is Way.TAKE_BACK:
-        services, term = tuple(stopping.stopped_services(project)), own.term + 2
+    elif promotion.way is Way.TAKE_BACK:
+        services, term = tuple(stopping.stopped_services(project)), paired.term + 2
         is_agreed = is_asked or bool(services)  # haop has stopped them
-    elif chosen.way is Way.RESUME:
-        is_agreed, term = False, own.term
+    elif promotion.way is Way.RESUME:
+        is_agreed, term = False, paired.term
         if (earlier := CONSENT_TO_START.read(project)) and earlier.term == term:
             is_agreed, services = True, earlier.services
-    chosen = replace(
-        chosen, services=services, next_term=term, starts_application=is_agreed if start is None else start
+    promotion = replace(
+        promotion, services=services, next_term=term, starts_application=is_agreed if start is None else start
     )
-    return replace(chosen, lines=(*chosen.lines, *_image_lines(project, chosen), *_application_lines(project, chosen)))
+    return replace(
+        promotion, lines=(*promotion.lines, *_image_lines(project, promotion), *_application_lines(project, promotion))
+    )
 
 
-def _application_lines(project: Project, chosen: Plan) -> Iterator[str]:
-    is_hand_over = chosen.way in {Way.PLANNED, Way.FENCING}
-    if not chosen.starts_application:
+def _application_lines(project: Project, promotion: Plan) -> Iterator[str]:
+    is_hand_over = promotion.way in {Way.PLANNED, Way.FENCING}
+    if not promotion.starts_application:
         if is_hand_over:
             offer = "; or let haop do that: --start-application" if override_of(project) else ""
-            yield f"stop the application on {chosen.peer}, and start it here{offer}"
+            yield f"stop the application on {promotion.peer}, and start it here{offer}"
         return
-    if is_hand_over and not chosen.stops_application:
-        yield f"the haop on {chosen.peer} cannot stop the application: stop it there yourself"
-    elif is_hand_over and chosen.services:
-        yield f"haop stops the application on {chosen.peer}: {', '.join(chosen.services)}"
+    if is_hand_over and not promotion.stops_application:
+        yield f"the haop on {promotion.peer} cannot stop the application: stop it there yourself"
+    elif is_hand_over and promotion.services:
+        yield f"haop stops the application on {promotion.peer}: {', '.join(promotion.services)}"
     yield "haop starts the application here; to do that yourself: --no-start-application"
     if project.whole.spec.sync_strict:
         yield "with sync_strict it starts only when this machine has a standby"
 
 
-def _image_lines(project: Project, chosen: Plan) -> Iterator[str]:
-    if not override_of(project) or chosen.way in {Way.RESUME, Way.TAKE_BACK}:
+def _image_lines(project: Project, promotion: Plan) -> Iterator[str]:
+    if not override_of(project) or promotion.way in {Way.RESUME, Way.TAKE_BACK}:
         return
     if not running_services.of_source(project.records):
-        yield f"{chosen.peer} has not reported its images: check that those on this machine are the same"
+        yield f"{promotion.peer} has not reported its images: check that those on this machine are the same"
         return
     images = service_images.ServiceImages(project, Containers("", None))
     if stale := ", ".join(service_images.services_of(images.stale(images.to_start()))):
-        action = "; if possible, it is fetched before the start" if chosen.starts_application else ""
-        yield f"this machine lacks the image that {chosen.peer} runs for {stale}{action}"
+        action = "; if possible, it is fetched before the start" if promotion.starts_application else ""
+        yield f"this machine lacks the image that {promotion.peer} runs for {stale}{action}"
 
 
 def require_still_silent(cluster: Cluster) -> None:
-    """After the operator's word that the other machine is off: it may have returned while the question was open.
+    """Check that the other machine is still silent: it may have returned while the operator was asked.
 
     Raises:
         Refused: it answers.
     """
-    own = pairing.read(cluster.project.records)
-    assert own
-    request = {"ask": "check", "must_follow": False} if own.stage is Stage.FOLLOWER else {"ask": "concede", "term": 0}
+    paired = pairing.read(cluster.project.records)
+    assert paired
+    request = (
+        {"ask": "check", "must_follow": False} if paired.stage is Stage.FOLLOWER else {"ask": "concede", "term": 0}
+    )
     try:
         with suppress(Refused):  # that is an answer, too
             ask(cluster.project, request, CHECK_SECONDS)
     except ConnectionFailed:
         return
-    raise Refused(f"{own.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
+    raise Refused(f"{paired.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
 
 
 def ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
-    own = pairing.read(project.records)
+    """Send a request of the hand-over to the other machine, and return the answer."""
+    paired = pairing.read(project.records)
     try:
-        return channel.ask(project.records, _peer(project), request, seconds)
+        return channel.ask(project.records, _peer_address(project), request, seconds)
     except Refused as error:
-        raise Refused(f"{own and own.peer} cannot hand over: {error.message}", hint=error.hint) from error
+        raise Refused(f"{paired and paired.peer} cannot hand over: {error.message}", hint=error.hint) from error
 
 
-def _peer(project: Project) -> Endpoint | None:
-    """The folder's address, if the other machine answers there: in a hand-over `haop up` cannot apply a new one."""
+def _peer_address(project: Project) -> Endpoint | None:
+    """Return the peer's address in the desired configuration if the peer answers there, or else the applied one.
+
+    In a hand-over `haop up` cannot apply a new address.
+    """
     link = link_of(project.spec)
     applied_peer = link.peer if link else None
     if desired_configuration.differs(project):
@@ -213,11 +225,11 @@ def _peer(project: Project) -> Endpoint | None:
     return applied_peer
 
 
-def _obstacle(cluster: Cluster, own: Pairing, answer: Mapping[str, Any]) -> Refused | None:
-    """Why a planned hand-over cannot begin."""
-    anyway = f"to go on without the commits that only {own.peer} has: {ACCEPT_LOSS}"
+def _obstacle(cluster: Cluster, paired: Pairing, answer: Mapping[str, Any]) -> Refused | None:
+    """Return the reason why a planned hand-over cannot begin; None if it can."""
+    anyway = f"to go on without the commits that only {paired.peer} has: {ACCEPT_LOSS}"
     if not answer["primary"]:
-        refusal = Refused(f"{own.peer} has no primary", hint=Hint(f"repair it there: haop up; {anyway}", "up"))
+        refusal = Refused(f"{paired.peer} has no primary", hint=Hint(f"repair it there: haop up; {anyway}", "up"))
         return None if answer["has_yielded"] else refusal
     node = cluster.engine.observe().nodes[0]
     server = node.server if isinstance(node, Reachable) else None
@@ -231,76 +243,87 @@ def _obstacle(cluster: Cluster, own: Pairing, answer: Mapping[str, Any]) -> Refu
         is_fresh = cluster.runtime.state(LINK).state is State.RUNNING
         if is_fresh and here and here.is_streaming and here.system == answer["system"]:
             return None
-    return Refused(f"{node.name} does not stream from {own.peer}", hint=f"see why: haop status; {anyway}")
+    return Refused(f"{node.name} does not stream from {paired.peer}", hint=f"see why: haop status; {anyway}")
 
 
-def _plan_alone(cluster: Cluster, own: Pairing, why: str, *, accept_loss: bool) -> Plan:
+def _plan_alone(cluster: Cluster, paired: Pairing, why: str, *, accept_loss: bool) -> Plan:
     project, last = cluster.project, last_commit.find(cluster)
     contact = pairing.contact(project.records)
-    facts = [f"{own.peer} does not answer ({why})", findings.last_commit(last)]
-    facts += _time_of_files(project, own)
+    facts = [f"{paired.peer} does not answer ({why})", findings.last_commit(last)]
+    facts += _time_of_files(project, paired)
     facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
     if not accept_loss:
         hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
         raise Refused("; ".join(facts), hint=hint)
     facts.append("unlogged tables will be empty, and replication slots and later ALTER SYSTEM settings are lost")
-    facts += _differing_files(project, own.term)
-    facts += lacking(project, own, can_wait=False)
-    return Plan(Way.ALONE, own.peer, tuple(facts), _word(own), needs_word=True, term=own.term, last_commit=last)
+    facts += _differing_files(project, paired.term)
+    facts += lacking(project, paired, can_wait=False)
+    return Plan(
+        Way.ALONE,
+        paired.peer,
+        tuple(facts),
+        _peer_off_question(paired),
+        needs_word=True,
+        term=paired.term,
+        last_commit=last,
+    )
 
 
-def _time_of_files(project: Project, own: Pairing) -> Iterator[str]:
-    """Not from the contact: the copy goes on while this machine's link is stopped."""
-    if _copies_files(project):
-        yield findings.last_files(sync_status.of_term(project.records, own.term))
+def _time_of_files(project: Project, paired: Pairing) -> Iterator[str]:
+    """Yield the plan's line about the time of the last complete sync.
+
+    The time is not taken from the contact record: the file sync goes on while this machine's link is stopped.
+    """
+    if _syncs_files(project):
+        yield findings.last_files(sync_status.of_term(project.records, paired.term))
     elif project.spec.application.service:
         yield "haop keeps no copy of the application's files here"
 
 
 def _differing_files(project: Project, term: int) -> Iterator[str]:
-    state = sync_status.of_term(project.records, term)
-    if _copies_files(project) and state:
-        yield from differences(state)
-    if state and state.set_aside:
+    status = sync_status.of_term(project.records, term)
+    if _syncs_files(project) and status:
+        yield from differences(status)
+    if status and status.set_aside:
         yield containers.set_aside_warning(project)
     if mounts := coverage.uncopyable(project):
         yield f"haop cannot copy these mounts, so their files are not here: {', '.join(mounts)}"
 
 
-def lacking(project: Project, own: Pairing, *, can_wait: bool) -> Iterator[str]:
+def lacking(project: Project, paired: Pairing, *, can_wait: bool) -> Iterator[str]:
     """Name the mounts and images that this follower lacks.
 
     Raises:
         Refused: a mount is not copied, and the promotion can wait. Compose would mount an empty volume instead.
     """
-    for finding in coverage.of_follower(project, own):
+    for finding in coverage.of_follower(project, paired):
         if can_wait and finding.code == coverage.NOT_COPIED:
             hint = Hint(f"{finding.hint}; or go on without those files: {ACCEPT_LOSS}", includes=[finding.hint])
             raise Refused(finding.message, hint=hint)
         yield finding.message
 
 
-def _copies_files(project: Project) -> bool:
+def _syncs_files(project: Project) -> bool:
     link = link_of(project.spec)
     return bool(link and link.files)
 
 
-def _word(own: Pairing) -> str:
+def _peer_off_question(paired: Pairing) -> str:
     return (
-        f"If {own.peer} is running, or starts again and cannot reach this machine, both take writes, and those on "
-        f"{own.peer} will be lost. Is {own.peer} off?"
+        f"If {paired.peer} is running, or starts again and cannot reach this machine, both take writes, and those on "
+        f"{paired.peer} will be lost. Is {paired.peer} off?"
     )
 
 
-def _plan_take_back(project: Project, own: Pairing, *, accept_loss: bool) -> Plan:
+def _plan_take_back(project: Project, paired: Pairing, *, accept_loss: bool) -> Plan:
     try:
         has_conceded = ask(project, {"ask": "concede", "term": 0}, CHECK_SECONDS)["stage"] == Stage.FOLLOWER
     except ConnectionFailed as error:
         if accept_loss:
-            lines = (f"{own.peer} does not answer ({error.message})", "what was written there will be missing here")
-            return Plan(Way.TAKE_BACK, own.peer, lines, _word(own), needs_word=True)
+            lines = (f"{paired.peer} does not answer ({error.message})", "what was written there will be missing here")
+            return Plan(Way.TAKE_BACK, paired.peer, lines, _peer_off_question(paired), needs_word=True)
         hint = f"if it is lost, make sure that it is off; to go on without what was written there: {ACCEPT_LOSS}"
-        raise Refused(f"{own.peer} does not answer ({error.message}), and may take writes", hint=hint) from error
+        raise Refused(f"{paired.peer} does not answer ({error.message}), and may take writes", hint=hint) from error
     if not has_conceded:
-        raise Refused(f"{own.peer} takes the writes", hint="first get its commits: haop follow; then: haop promote")
-    return Plan(Way.TAKE_BACK, own.peer, (f"{own.peer} was not promoted",), "Take the writes here again?")
+        raise Refused(f"{paired.peer} takes the writes", hint="first get its commits: haop follow; then: haop promote")
+    return Plan(Way.TAKE_BACK, paired.peer, (f"{paired.peer} was not promoted",), "Take the writes here again?")

@@ -33,7 +33,7 @@ class Remote:
 
     @classmethod
     def parse(cls, url: str) -> Self:
-        """Raises `Refused` for anything but ssh://[USER@]HOST[:PORT]/FOLDER.
+        """Parse ssh://[USER@]HOST[:PORT]/FOLDER; raise `Refused` for anything else.
 
         >>> Remote.parse("ssh://ops@first:2222/~/shop")
         Remote(url='ssh://ops@first:2222/~/shop', login='ops@first', port='2222', folder='./shop')
@@ -48,10 +48,12 @@ class Remote:
         return self.login.rpartition("@")[2]
 
     def address(self) -> str:
-        """The name or address at which a container reaches that machine. It knows neither ssh's aliases nor /etc/hosts.
+        """Return the name or address at which a container reaches the other machine.
+
+        A container knows neither ssh's aliases nor /etc/hosts.
 
         Raises:
-            Refused: it has no IPv4 address, or is this machine's loopback interface.
+            Refused: the host has no IPv4 address, or is this machine's loopback interface.
         """
         name = self._destination.settings().get("hostname", self.host)
         try:
@@ -67,7 +69,9 @@ class Remote:
         return address
 
     def ask(self, request: Mapping[str, Any], report: Callable[[str], None]) -> Any:
-        """Run `haop follow --serve` there; its answer has secrets, its arguments have none.
+        """Run `haop follow --serve` on the other machine, and return the answer.
+
+        The answer has secrets; the arguments have none.
 
         Raises:
             Refused: haop there has refused, or is missing.

@@ -1,4 +1,4 @@
-"""`haop follow` and `haop rebuild`: which work the state of the relation asks for, and what to confirm."""
+"""`haop follow` and `haop rebuild`: which work the state of the pairing asks for, and what to confirm."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -24,16 +24,16 @@ class TurnAround:
     """The plan of a former source, which follows with the data that it has."""
 
     root: Path
-    own: Pairing
+    paired: Pairing
 
     @property
     def lines(self) -> tuple[str, ...]:
         discarded = "commits that only it has are discarded, their WAL is kept"
-        return (f"this cluster follows {self.own.peer}, with one node; {discarded}",)
+        return (f"this cluster follows {self.paired.peer}, with one node; {discarded}",)
 
 
 def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnAround:
-    """What `haop follow` means without a URL: the source's URL once more, or a turn-around.
+    """Return what `haop follow` without a URL acts on: the recorded URL, or the plan of a former source.
 
     Raises:
         Refused: this machine cannot follow without a URL.
@@ -43,22 +43,28 @@ def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnA
         root = project.find(start)
     except Refused as error:
         raise Refused("no first machine was named", hint=hint) from error
-    own = _pairing(project.load(root))
-    if not own or own.stage.claims_writes:
-        raise Refused("this cluster takes the writes" + (f"; {own.peer} is its follower" if own else ""), hint=hint)
-    if own.url and (own.stage is Stage.FOLLOWER or (changes_files and own.stage is Stage.DEMOTED)):
-        return own.url
-    if own.stage is Stage.YIELDED or own.is_ended or port:
-        hint = "haop status" if own.stage is Stage.YIELDED else f"name it: haop follow ssh://USER@{own.peer}/FOLDER"
-        raise Refused(f"this cluster cannot follow {own.peer} as things are", hint=hint)
+    paired = _pairing(project.load(root))
+    if not paired or paired.stage.claims_writes:
+        raise Refused(
+            "this cluster takes the writes" + (f"; {paired.peer} is its follower" if paired else ""), hint=hint
+        )
+    if paired.url and (paired.stage is Stage.FOLLOWER or (changes_files and paired.stage is Stage.DEMOTED)):
+        return paired.url
+    if paired.stage is Stage.YIELDED or paired.is_ended or port:
+        hint = (
+            "haop status" if paired.stage is Stage.YIELDED else f"name it: haop follow ssh://USER@{paired.peer}/FOLDER"
+        )
+        raise Refused(f"this cluster cannot follow {paired.peer} as things are", hint=hint)
     if changes_files:  # the link must not be able to open files of the source
-        hint = f"repeat the command with its folder: haop follow ssh://USER@{own.peer}/FOLDER"
-        raise Refused(f"the copy of files is set up through ssh, and this machine has no URL of {own.peer}", hint=hint)
-    return TurnAround(root, own)
+        hint = f"repeat the command with its folder: haop follow ssh://USER@{paired.peer}/FOLDER"
+        raise Refused(
+            f"the copy of files is set up through ssh, and this machine has no URL of {paired.peer}", hint=hint
+        )
+    return TurnAround(root, paired)
 
 
 def lines(plan: setup.Plan | TurnAround) -> tuple[str, ...]:
-    """The whole plan."""
+    """Return the lines of the plan, including the stop of the application."""
     if _stops_application(plan):
         files = "its files become those of the other machine; what only this one has is kept"
         return (*plan.lines, f"haop stops the application here, and {files}")
@@ -68,7 +74,10 @@ def lines(plan: setup.Plan | TurnAround) -> tuple[str, ...]:
 def run(
     plan: setup.Plan | TurnAround, open_locked: Callable[[Path], Cluster], operator: Operator
 ) -> tuple[Cluster, Assessment]:
-    """Ask, then follow. `open_locked` opens the cluster of a project folder, and holds its lock."""
+    """Have the operator confirm the plan, and make this machine the follower.
+
+    `open_locked` opens the cluster of a project folder, and holds its lock.
+    """
     if isinstance(plan, TurnAround):
         return _turn_around(open_locked(plan.root), plan, operator)
     stops_application = _stops_application(plan)
@@ -78,29 +87,30 @@ def run(
     else:
         operator.confirm(f"Follow {plan.remote.host}?")
     setup.write_project(plan, operator)
-    cluster = open_locked(plan.place.root)
+    cluster = open_locked(plan.site.root)
     if not plan.application:
         _warn_of_set_aside_files(cluster, operator)
-    _keep_divergence(cluster, operator)
+    _save_diverged_wal(cluster, operator)
     if stops_application:
         _stop_application(cluster, operator)
     return setup.run(cluster, plan, operator)
 
 
 def stop(cluster: Cluster, operator: Operator) -> tuple[str | None, bool]:
-    """Ask, then end the relation. Returns the other machine, if there is one, and whether it knows."""
-    if not (own := _pairing(cluster.project)):
+    """End the pairing after a confirmation; return the other machine's name, if any, and whether it was notified."""
+    if not (paired := _pairing(cluster.project)):
         return None, True
-    if not own.is_ended:
+    if not paired.is_ended:
         _warn_of_set_aside_files(cluster, operator)
-        operator.confirm(unpairing.question(own))
-    if not (is_told := unpairing.end(cluster, operator)):
-        silent = f"{own.peer} has not been told, and will report this machine as silent"
+        operator.confirm(unpairing.question(paired))
+    if not (is_notified := unpairing.end(cluster, operator)):
+        silent = f"{paired.peer} has not been told, and will report this machine as silent"
         operator.warn(silent, "there: haop follow --stop")
-    return own.peer, is_told
+    return paired.peer, is_notified
 
 
 def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
+    """Return the sentence that describes a rebuild of the follower's node; refuse a rebuild from a backup."""
     if with_backup:
         raise Refused("a follower has no backups", hint=Hint(f"haop rebuild {node}", "rebuild"))
     return follower.plan_rebuild(cluster, node)
@@ -116,15 +126,15 @@ def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: boo
 
 
 def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tuple[Cluster, Assessment]:
-    own = plan.own
+    paired = plan.paired
     if (primary := divergence.successor(cluster.project)) and divergence.is_other_database(cluster, primary.system):
-        hint = f"clone it, with its image: haop follow ssh://USER@{own.peer}/FOLDER"
-        raise Refused(f"{own.peer} has another database than this machine", hint=hint)
+        hint = f"clone it, with its image: haop follow ssh://USER@{paired.peer}/FOLDER"
+        raise Refused(f"{paired.peer} has another database than this machine", hint=hint)
     stops_application = _stops_application(plan)
-    if own.stage is Stage.DEMOTED or stops_application:
-        _keep_divergence(cluster, operator)
+    if paired.stage is Stage.DEMOTED or stops_application:
+        _save_diverged_wal(cluster, operator)
         operator.tell(lines(plan))
-        operator.confirm(f"Follow {own.peer}?")
+        operator.confirm(f"Follow {paired.peer}?")
     if stops_application:
         _stop_application(cluster, operator)
     cluster, assessment = follower.turn_around(cluster, operator)
@@ -137,17 +147,17 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
 
 
 def _stops_application(plan: setup.Plan | TurnAround) -> bool:
-    """On a former source it would write into the copy."""
+    """Return whether the application must stop here: on a former source it would write into the synced mounts."""
     if isinstance(plan, setup.Plan) and (plan.is_new or not plan.application):
         return False
-    root = plan.root if isinstance(plan, TurnAround) else plan.place.root
-    own = pairing.read(project.records_of(root))
-    if not (own and own.term):  # no promotion has happened
+    root = plan.root if isinstance(plan, TurnAround) else plan.site.root
+    paired = pairing.read(project.records_of(root))
+    if not (paired and paired.term):  # no promotion has happened
         return False
     found = project.load(root)
     if isinstance(plan, TurnAround) and not synced_mounts.active(found):
         return False
-    return own.stage is Stage.DEMOTED or bool(stopping.running_services(found))
+    return paired.stage is Stage.DEMOTED or bool(stopping.running_services(found))
 
 
 def _stop_application(cluster: Cluster, operator: Operator) -> None:
@@ -169,7 +179,7 @@ def _pairing(found: project.Project) -> Pairing | None:
     return pairing.read(project.records_of(found.root))
 
 
-def _keep_divergence(cluster: Cluster, operator: Operator) -> None:
+def _save_diverged_wal(cluster: Cluster, operator: Operator) -> None:
     if found := supervision.complete_demotion(cluster, operator):
         kept = f"; their WAL is in {found.kept}" if found.kept else ""
         operator.tell([f"this machine has {found.summary} that the other one lacks{kept}"])

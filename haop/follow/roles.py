@@ -7,15 +7,18 @@ from haop.state.core.pairing import Pairing, Report, Stage
 _MOST_SAMPLES = 1000
 
 
-def after_contact(own: Pairing, theirs: Report) -> Pairing:
-    """Only a higher term takes the writes from a cluster, and only `haop promote` raises a term."""
-    if theirs.stage.claims_writes and theirs.term > own.term:
-        if own.stage is Stage.YIELDED and theirs.is_lossless:
-            own = replace(own, stage=Stage.FOLLOWER)
-        elif own.stage.claims_writes or own.stage is Stage.YIELDED:
-            own = replace(own, stage=Stage.DEMOTED, divergence=None)
-        own = replace(own, term=theirs.term, is_lossless=False, awaits_divergence=False)
-    return replace(own, is_ended=True, peer_certificate="") if theirs.is_ended else own
+def after_contact(paired: Pairing, peer_state: Report) -> Pairing:
+    """Return this machine's pairing as it must be after a report of the other machine.
+
+    Only a higher term takes the writes from a cluster, and only `haop promote` raises a term.
+    """
+    if peer_state.stage.claims_writes and peer_state.term > paired.term:
+        if paired.stage is Stage.YIELDED and peer_state.is_lossless:
+            paired = replace(paired, stage=Stage.FOLLOWER)
+        elif paired.stage.claims_writes or paired.stage is Stage.YIELDED:
+            paired = replace(paired, stage=Stage.DEMOTED, divergence=None)
+        paired = replace(paired, term=peer_state.term, is_lossless=False, awaits_divergence=False)
+    return replace(paired, is_ended=True, peer_certificate="") if peer_state.is_ended else paired
 
 
 @dataclass(slots=True)
@@ -25,7 +28,7 @@ class Lag:
     samples: list[tuple[int, float]] = field(default_factory=list)  # positions of the source, and when they were seen
 
     def seconds(self, source: int, follower: int, now: float) -> float:
-        """Note both positions.
+        """Record the WAL positions of both machines, and return the follower's lag in seconds.
 
         >>> lag = Lag()
         >>> [lag.seconds(*each) for each in [(10, 10, 0.0), (20, 10, 2.0), (30, 10, 4.0), (30, 20, 6.0), (30, 30, 8.0)]]

@@ -11,6 +11,7 @@ from haop.system.tolerance import tolerated
 
 @contextmanager
 def announced(records: Path) -> Iterator[None]:
+    """Hold the lock that shows a running promotion during the block."""
     with ExitStack() as held:
         with tolerated("the nodes may wait for the other machine before they start", OSError):
             if not (path := PROMOTE_LOCK.path(records)).exists():
@@ -21,6 +22,7 @@ def announced(records: Path) -> Iterator[None]:
 
 
 def exists(records: Path) -> bool:
+    """Return whether `haop promote` holds its lock."""
     try:
         with PROMOTE_LOCK.path(records).open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

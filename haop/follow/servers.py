@@ -20,7 +20,7 @@ from haop.state.core.pairing import Pairing, Position, Stage
 _DROP_OTHERS = (
     "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND plugin IS NULL"
 )
-# The guard fences a superseded cluster, but it may be stopped. A node asks the link before it starts again.
+# The guard fences a demoted cluster, but it may be stopped. A node asks the link before it starts again.
 _SHUT_DOWN = "COPY (SELECT WHERE false) TO PROGRAM 'kill -INT $(head -n 1 postmaster.pid)'"
 _ADVANCE = """
 SELECT pg_replication_slot_advance(slot_name, %(to)s::pg_lsn) FROM pg_replication_slots
@@ -53,18 +53,21 @@ class Servers:
         self._pool = ThreadPoolExecutor(thread_name_prefix="node")
         self._lock = threading.Lock()
 
-    def observe(self, names: Sequence[str], logins: Callable[[], list[Login]], own: Pairing) -> Node | None:
-        """The primary, or the node of a follower; None if it does not answer. Also brings the slots into order."""
+    def observe(self, names: Sequence[str], logins: Callable[[], list[Login]], paired: Pairing) -> Node | None:
+        """Query the nodes, and return the primary, or a follower's node; None if that node does not answer.
+
+        This also reconciles the replication slots, and shuts down the nodes of a demoted cluster.
+        """
         with self._lock:
-            asked = names[:1] if own.stage.has_one_node else () if own.stage is Stage.YIELDED else names
+            asked = names[:1] if paired.stage.has_one_node else () if paired.stage is Stage.YIELDED else names
             nodes = [*filter(None, self._pool.map(lambda name: self._ask(name, logins), asked))]
-            if own.stage is Stage.DEMOTED:
+            if paired.stage is Stage.DEMOTED:
                 for node in nodes:
                     with self._session(node.name) as session:
                         session.execute(_SHUT_DOWN)
                 return None
-            if own.stage is not Stage.SOURCE:
-                if own.stage is Stage.FOLLOWER:
+            if paired.stage is not Stage.SOURCE:
+                if paired.stage is Stage.FOLLOWER:
                     for node in nodes:
                         with self._session(node.name) as session:
                             # The slots of its time as primary would retain WAL for ever.
@@ -74,7 +77,7 @@ class Servers:
             primary = max(primaries, key=lambda node: node.position.timeline, default=None)
             for node in nodes:
                 with self._session(node.name) as session:
-                    _tend_slot(session, node, primary, is_ended=own.is_ended)
+                    _reconcile_slot(session, node, primary, is_ended=paired.is_ended)
             return primary
 
     def _ask(self, name: str, logins: Callable[[], list[Login]]) -> Node | None:
@@ -97,7 +100,10 @@ class Servers:
 
     @contextmanager
     def _session(self, name: str) -> Iterator[BoundedConnection]:
-        """After an error the next observation connects again."""
+        """Yield the session on a node; a database error closes the session, and is suppressed.
+
+        After an error the next observation connects again.
+        """
         try:
             yield self._sessions[name]
         except psycopg.Error:
@@ -125,8 +131,12 @@ def _node(name: str, row: Mapping[str, Any]) -> Node:
     )
 
 
-def _tend_slot(session: BoundedConnection, node: Node, primary: Node | None, *, is_ended: bool) -> None:
-    """Standbys have a copy, so that a failover keeps the WAL of a follower that is off. A lost slot retains nothing."""
+def _reconcile_slot(session: BoundedConnection, node: Node, primary: Node | None, *, is_ended: bool) -> None:
+    """Create, advance or drop the follower's replication slot on a node.
+
+    Standbys have the slot, too, so that a failover keeps the WAL of a follower that is off. A lost slot retains
+    nothing.
+    """
     wanted = primary.slot_lsn if primary and node is not primary else None
     if node.has_slot and (is_ended or (wanted and not node.slot_lsn)):
         replication.drop_slots(session, [FOLLOWER])

@@ -33,23 +33,29 @@ _HEAD_START_SECONDS = 5.0
 
 
 class Serving:
-    """Its methods are in their order. A failure of the application does not end the promotion."""
+    """Starts the routes and the application during a promotion.
 
-    def __init__(self, project: Project, chosen: Plan, operator: Operator) -> None:
-        self._project, self._chosen, self._operator = project, chosen, operator
-        self._application = starting.Application(project, chosen.services or ()) if override_of(project) else None
+    The methods are in the order of their use. A failure of the application does not end the promotion.
+    """
+
+    def __init__(self, project: Project, plan: Plan, operator: Operator) -> None:
+        self._project, self._plan, self._operator = project, plan, operator
+        self._application = starting.Application(project, plan.services or ()) if override_of(project) else None
         self._was_tried = False
         self.command: str | None = None  # that the operator must type
         self.failure: HaopError | None = None
 
     def record_consent(self) -> None:
-        chosen = self._chosen
-        consent = Consent(chosen.next_term, chosen.services or ())
+        """Record whether the application is to start, so that the choice outlasts an interruption."""
+        plan = self._plan
+        consent = Consent(plan.next_term, plan.services or ())
         with tolerated("after an interruption, the application needs --start-application", OSError):
-            CONSENT_TO_START.write(self._project, consent if chosen.starts_application else None)
+            CONSENT_TO_START.write(self._project, consent if plan.starts_application else None)
 
     def renew_service(self, cluster: Cluster) -> None:
-        """On a former source the adopted service may be older than the Compose files, and lack a network or a name.
+        """Start the adopted service, and recreate its container if it is outdated.
+
+        On a former source the adopted service may be older than the Compose files, and lack a network or a name.
 
         Only until this cluster is the source: then its nodes may stop with that container.
         """
@@ -57,10 +63,10 @@ class Serving:
             database_service.start(cluster, self._operator, renews=True)
 
     def prepare(self, cluster: Cluster) -> None:
-        """While the source still serves: do whatever need not wait for its stop."""
+        """Prepare the adopted service, the application's containers and the poolers while the source still serves."""
         self.renew_service(cluster)
-        if self._application and self._chosen.can_wait:  # in an emergency no image may delay the database
-            if self._chosen.starts_application:
+        if self._application and self._plan.can_wait:  # in an emergency no image may delay the database
+            if self._plan.starts_application:
                 self._create(self._application)
             elif synced_mounts.active(self._project):
                 self._application.get_images(self._url(), self._operator)
@@ -75,7 +81,7 @@ class Serving:
         if not primary or commits_wait(cluster.project.spec, primary.server):
             return False
         try:
-            containers.reconcile(cluster)  # the copy must not write beside the application
+            containers.reconcile(cluster)  # the file sync must not write beside the application
             _start_routes(cluster, self._operator)
         except HaopError as error:  # `haop up` may repair it
             self._fail(error)
@@ -89,7 +95,10 @@ class Serving:
 
     @contextmanager
     def despite_errors(self) -> Iterator[None]:
-        """An error after the promotion must not leave the application stopped on both machines."""
+        """Serve the clients if the block fails after this machine has claimed the writes, and re-raise the error.
+
+        An error after the promotion must not leave the application stopped on both machines.
+        """
         try:
             yield
         except (HaopError, OSError):
@@ -99,8 +108,11 @@ class Serving:
             raise
 
     def verify(self) -> None:
-        """At the end, when an application that cannot work has had the time to fail."""
-        if not (self._application and self._chosen.starts_application) or self.failure:
+        """Check that the started application runs, and set `failure` if it does not.
+
+        Call it at the end, when an application that cannot work has had the time to fail.
+        """
+        if not (self._application and self._plan.starts_application) or self.failure:
             return
         if not self._was_tried:
             self._fail(HaopError("the database confirms no commit", hint="see why: haop status"))
@@ -112,16 +124,19 @@ class Serving:
             self._fail(error)
 
     def _url(self) -> str | None:
-        """The other machine's URL for ssh, unless the operator has just said that it is off."""
-        own = pairing.read(self._project.records)
-        return own.url if own and self._chosen.way is not Way.ALONE else None
+        """Return the other machine's URL for ssh, unless the operator has just said that it is off."""
+        paired = pairing.read(self._project.records)
+        return paired.url if paired and self._plan.way is not Way.ALONE else None
 
     def _create(self, application: starting.Application) -> None:
-        own, without = pairing.read(self._project.records), "or go on without it: haop promote --no-start-application"
-        assert own
+        paired, without = (
+            pairing.read(self._project.records),
+            "or go on without it: haop promote --no-start-application",
+        )
+        assert paired
         if failures := application.get_images(self._url(), self._operator):
-            message = "; ".join(f"{summary([image], own)}: {why}" for image, why in failures.items())
-            raise Refused(message, hint=way_out(failures, own) + f"; {without}")
+            message = "; ".join(f"{summary([image], paired)}: {why}" for image, why in failures.items())
+            raise Refused(message, hint=way_out(failures, paired) + f"; {without}")
         try:
             application.create(self._operator)
         except HaopError as error:
@@ -129,10 +144,10 @@ class Serving:
             raise HaopError(f"the application cannot start here: {error.message}", hint=hint) from error
 
     def _start(self, application: starting.Application) -> None:
-        chosen, operator = self._chosen, self._operator
+        plan, operator = self._plan, self._operator
         with tolerated("the application's restart policies were not restored", HaopError, OSError):
-            stopping.undo(self._project, starts=chosen.starts_application and chosen.way is Way.TAKE_BACK)
-        if not chosen.starts_application:
+            stopping.undo(self._project, starts=plan.starts_application and plan.way is Way.TAKE_BACK)
+        if not plan.starts_application:
             self.command = application.services.command()
             operator.announce(f"the database takes writes; start the application now: {self.command}")
             application.record_stale()
@@ -152,22 +167,25 @@ class Serving:
             time.sleep(scaled(_HEAD_START_SECONDS))
 
     def _examine_passwords(self, cluster: Cluster, primary: str) -> None:
-        """Its files may be older or newer than the data. A locked-out application often keeps running."""
-        lines = override_of(self._project)
-        assert lines
+        """Report each password in the application's files that the new primary refuses.
+
+        The files may be older or newer than the data. A locked-out application often keeps running.
+        """
+        override = override_of(self._project)
+        assert override
         hint = Hint(
-            f"write the password that worked on {self._chosen.peer} into your application's files, and into "
+            f"write the password that worked on {self._plan.peer} into your application's files, and into "
             f"{self._project.root / ENV} as DATABASE_PASSWORD; or a new one into both; then: haop up",
             "up",
         )
-        for login in readiness.refused_logins(cluster, primary, lines):
+        for login in readiness.refused_logins(cluster, primary, override):
             message = f"the database does not accept the password that {login.service} has in {login.variable}"
             self._operator.warn(message, hint)
-            if login.service != lines.service:  # else the application may have the right one elsewhere
+            if login.service != override.service:  # else the application may have the right one elsewhere
                 self._fail(HaopError(message, hint=hint))
 
     def _fail(self, error: HaopError) -> None:
-        if self._chosen.starts_application:
+        if self._plan.starts_application:
             hint = Hint(
                 f"{error.hint or 'correct that'}; then: haop promote --start-application", includes=[error.hint]
             )
@@ -176,16 +194,16 @@ class Serving:
 
 
 def complete(cluster: Cluster, progress: Progress) -> None:
-    """For `haop up`, which completes an interrupted promotion: start the application, if that was agreed."""
+    """Start the application, if that was agreed, when `haop up` completes an interrupted promotion."""
     project = cluster.project
-    own, consent = pairing.read(project.records), CONSENT_TO_START.read(project)
-    if own and consent and consent.term == own.term:
+    paired, consent = pairing.read(project.records), CONSENT_TO_START.read(project)
+    if paired and consent and consent.term == paired.term:
         with tolerated("the application was not started"):
             containers.reconcile(cluster)
             database_service.start(cluster, progress)
             starting.Application(project, consent.services).start(None, progress)
             CONSENT_TO_START.write(project, None)
-    elif own and override_of(project):
+    elif paired and override_of(project):
         starting.Application(project, ()).record_stale()
 
 
@@ -198,7 +216,10 @@ def _start_routes(cluster: Cluster, progress: Progress) -> None:
 
 
 def _start_poolers(cluster: Cluster, progress: Progress) -> None:
-    """They are the only routes that a follower does not run, and find the primary by themselves."""
+    """Start the poolers that are not running.
+
+    They are the only routes that a follower does not run, and find the primary by themselves.
+    """
     names = poolers(cluster.project.spec.sidecars)
     due = {name: cluster.sidecar(name) for name in names if cluster.runtime.state(name).state is not State.RUNNING}
     if due:

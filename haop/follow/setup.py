@@ -16,11 +16,11 @@ from haop.docker import compose, engine, helpers, volumes
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
-from haop.file_sync import plan as file_plan
+from haop.file_sync import plan as file_sync_plan
 from haop.file_sync.records import SYNCED_MOUNTS
 from haop.follow import divergence, files, findings, follower, image_transfer, new_data, stored
 from haop.follow.application import copied_folder, running_services
-from haop.follow.application import setup as application
+from haop.follow.application import setup as application_setup
 from haop.follow.application.setup import SyncOptions
 from haop.follow.files import FollowerSite
 from haop.follow.offer import Admission, Offer, stamp
@@ -60,17 +60,17 @@ class Plan:
 
     remote: Remote
     offer: Offer
-    place: FollowerSite
+    site: FollowerSite
     text: str  # of haop.toml
-    is_new: bool  # else the folder has a follower, or a superseded cluster
+    is_new: bool  # else the folder has a follower, or a demoted cluster
     keys: Mapping[str, object]  # that it sets under [follow]
-    application: file_plan.SyncPlan | None = None
+    application: file_sync_plan.SyncPlan | None = None
     lines: tuple[str, ...] = ()
     deletes_data: bool = False  # of another database than the source's, although that was not upgraded
 
 
-def plan(url: str, start: Path, port: int | None, wish: SyncOptions, progress: Progress) -> Plan:
-    """Ask the source, and examine this machine; changes nothing.
+def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress: Progress) -> Plan:
+    """Ask the source, examine this machine, and return the plan of `haop follow`. Changes nothing.
 
     Raises:
         Refused: the source cannot be followed, or not from here.
@@ -90,76 +90,76 @@ def plan(url: str, start: Path, port: int | None, wish: SyncOptions, progress: P
         raise Refused(message, hint="choose a machine with the same architecture")
     spec, source = files.specification(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
     original = AdoptionRecord.parse(offer.files.get(ADOPTION.in_project))
-    root = _folder(start.resolve(), spec, original)
+    root = _project_folder(start.resolve(), spec, original)
     location.require_trusted_place(root)
     if _is_new(root, offer, spec):
-        made, is_clone = _new_follower(remote, offer, root, source, wish), True
-        adoption = made.place.copy.record if made.place.copy else None
+        planned, is_clone = _plan_new_follower(remote, offer, root, source, options), True
+        adoption = planned.site.copy.record if planned.site.copy else None
     else:
-        made, is_clone = _repetition(remote, offer, root, source, wish)
+        planned, is_clone = _plan_existing_follower(remote, offer, root, source, options)
         adoption = AdoptionRecord.read(root)
-    spec = files.specification(made.text)
+    spec = files.specification(planned.text)
     with engine.translate_errors("ask Docker for its folder"):
         docker_root = docker.client.info()["DockerRootDir"]
     data = next((each for each in spec.application.volumes.values() if each.startswith("/")), docker_root)
     free = _require_disk(Path(data), offer) if is_clone else None
-    if made.keys["files"]:
+    if planned.keys["files"]:
         if not (adoption and adoption.override):
             raise Refused(f"{root} has no record of the adoption", hint="write it again from the cluster: haop join")
-        copied = application.examine(
-            remote, offer, root, spec, adoption, adds_mounts=bool(wish.files), progress=progress
+        sync_plan = application_setup.examine(
+            remote, offer, root, spec, adoption, adds_mounts=bool(options.files), progress=progress
         )
-        file_plan.require_disk(copied, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
-        made = replace(made, application=copied)
-    return replace(made, lines=(*_lines(made, free, is_clone=is_clone), *_lines_of_files(made)))
+        file_sync_plan.require_disk(sync_plan, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
+        planned = replace(planned, application=sync_plan)
+    return replace(planned, lines=(*_plan_lines(planned, free, is_clone=is_clone), *_file_sync_lines(planned)))
 
 
-def write_project(chosen: Plan, progress: Progress) -> None:
+def write_project(planned: Plan, progress: Progress) -> None:
     """Get the image, and write the files of a new follower."""
-    own = Pairing(stage=Stage.FOLLOWER, peer=chosen.remote.host, url=chosen.remote.url)
-    if chosen.is_new:
-        image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
-        files.write(chosen.offer, chosen.place, files.with_image(chosen.text, image), own)
-        base = {name: chosen.offer.files[name] for name in (CONFIG, ENV)}
-        stored.write(chosen.place.root / DOT_HAOP, BASE_FILES, base)
-    elif not pairing.read(records := records_of(chosen.place.root)):
-        pairing.write(records, own)
+    paired = Pairing(stage=Stage.FOLLOWER, peer=planned.remote.host, url=planned.remote.url)
+    if planned.is_new:
+        image = image_transfer.provide_for_nodes(planned.remote, planned.offer.image, progress)
+        files.write(planned.offer, planned.site, files.with_image(planned.text, image), paired)
+        base = {name: planned.offer.files[name] for name in (CONFIG, ENV)}
+        stored.write(planned.site.root / DOT_HAOP, BASE_FILES, base)
+    elif not pairing.read(records := records_of(planned.site.root)):
+        pairing.write(records, paired)
 
 
-def run(cluster: Cluster, chosen: Plan, progress: Operator) -> tuple[Cluster, status.Assessment]:
+def run(cluster: Cluster, planned: Plan, progress: Operator) -> tuple[Cluster, status.Assessment]:
     """Pair the two machines, clone, and copy the files. The caller holds the project's lock.
 
     Raises:
         HaopError: a step failed; the same command goes on from there.
     """
     with audited(cluster.project, "follow") as outcome:
-        outcome.detail = chosen.remote.url
-        cluster = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=chosen.keys)))
+        outcome.detail = planned.remote.url
+        cluster = cluster.edited(Edit(CONFIG, partial(toml_text.with_table, table=TABLE, values=planned.keys)))
         cluster = placement.for_up(cluster, progress)
         require_guard_service(cluster)
-        if not chosen.application:
+        if not planned.application:
             _end_file_sync(cluster)
         if not divergence.has_data(cluster):
-            _sync_for_nodes(cluster, chosen, progress)
+            _sync_for_nodes(cluster, planned, progress)
             _prepare_promotion(Cluster.of(cluster.project.whole), progress)
-        _pair(cluster, chosen, progress)
-        image = image_transfer.provide_for_nodes(chosen.remote, chosen.offer.image, progress)
-        if new_data.is_needed(cluster, chosen.offer):
-            pairing.update(cluster.project.records, lambda own: replace(own, stage=Stage.FOLLOWER))
-            cluster = new_data.replace_data(cluster.in_its_role(), chosen.offer, image, progress)
+        _pair(cluster, planned, progress)
+        image = image_transfer.provide_for_nodes(planned.remote, planned.offer.image, progress)
+        if new_data.is_needed(cluster, planned.offer):
+            pairing.update(cluster.project.records, lambda paired: replace(paired, stage=Stage.FOLLOWER))
+            cluster = new_data.replace_data(cluster.in_its_role(), planned.offer, image, progress)
         else:
             cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
         cluster, assessment = follower.turn_around(cluster, progress)
-        if chosen.application:  # last: the database is protected, however long this takes
-            application.first_sync(cluster, chosen.application, progress)
+        if planned.application:  # last: the database is protected, however long this takes
+            application_setup.first_sync(cluster, planned.application, progress)
             database_service.create(cluster, progress)
-            application.renew_images(cluster.project, progress, chosen.application)
+            application_setup.renew_images(cluster.project, progress, planned.application)
             follower.await_contact(cluster.project, lambda _contact: True)
             assessment = status.observe(cluster)
     return cluster, assessment
 
 
-def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: SyncOptions) -> Plan:
+def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, options: SyncOptions) -> Plan:
     spec, original = (
         files.specification(offer.files[CONFIG]),
         AdoptionRecord.parse(offer.files.get(ADOPTION.in_project)),
@@ -167,24 +167,26 @@ def _new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, wi
     name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
     if name in applied_volume.clusters():
         raise Refused(f"this machine has a cluster {name} already", hint="run the command in its folder")
-    survey, copy = application.wanted(wish, offer, link_of(spec), is_new=True), None
+    survey, copied = application_setup.wanted(options, offer, link_of(spec), is_new=True), None
     if original and survey:
-        copy = application.expected_folder(original, survey, root, name)
+        copied = application_setup.expected_folder(original, survey, root, name)
     elif original and original.override and original.done:
-        copy = copied_folder.plan(original, root.parent, root.name)
-    place, keys = (
-        FollowerSite(root=root, name=name, source=source, copy=copy),
-        _keys(source, wish.exclude, has_files=bool(survey)),
+        copied = copied_folder.plan(original, root.parent, root.name)
+    site, keys = (
+        FollowerSite(root=root, name=name, source=source, copy=copied),
+        _follow_keys(source, options.exclude, has_files=bool(survey)),
     )
-    text = toml_text.with_table(files.configuration(offer, place), TABLE, keys)
-    if survey and copy:
-        text = application.with_node_mounts(text, survey, copy)
+    text = toml_text.with_table(files.configuration(offer, site), TABLE, keys)
+    if survey and copied:
+        text = application_setup.with_node_mounts(text, survey, copied)
     _require_empty_volume(Containers("", None), files.specification(text))
-    return Plan(remote=remote, offer=offer, place=place, text=text, is_new=True, keys=keys)
+    return Plan(remote=remote, offer=offer, site=site, text=text, is_new=True, keys=keys)
 
 
-def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish: SyncOptions) -> tuple[Plan, bool]:
-    """The plan for a folder that has a cluster, and whether that is cloned again."""
+def _plan_existing_follower(
+    remote: Remote, offer: Offer, root: Path, source: Endpoint, options: SyncOptions
+) -> tuple[Plan, bool]:
+    """Return the plan for a folder that has a cluster already, and whether the cluster is cloned again."""
     project = load(root)
     if not desired_configuration.problem(project):
         project = desired_configuration.read(project).project
@@ -192,28 +194,28 @@ def _repetition(remote: Remote, offer: Offer, root: Path, source: Endpoint, wish
     if adoption and adoption.override and relocation.has_moved(adoption.override, root):
         raise Refused(f"the application's folder is no longer {adoption.override.project.folder}", hint=only_up())
     link = link_of(project.spec)
-    survey = application.wanted(wish, offer, link, is_new=False)
-    keys = _keys(source, (*(link.exclude if link else ()), *wish.exclude), has_files=bool(survey))
+    survey = application_setup.wanted(options, offer, link, is_new=False)
+    keys = _follow_keys(source, (*(link.exclude if link else ()), *options.exclude), has_files=bool(survey))
     is_clone = new_data.is_needed(Cluster.of(project), offer)
-    made = Plan(
+    planned = Plan(
         remote=remote,
         offer=offer,
-        place=FollowerSite(root=root, name=project.spec.name, source=source, copy=None),
+        site=FollowerSite(root=root, name=project.spec.name, source=source, copy=None),
         text=toml_text.with_table(project.config, TABLE, keys),
         is_new=False,
         keys=keys,
         deletes_data=is_clone and files.specification(offer.files[CONFIG]).postgres <= project.spec.postgres,
     )
-    return made, is_clone
+    return planned, is_clone
 
 
-def _keys(source: Endpoint, exclude: tuple[str, ...], *, has_files: bool) -> dict[str, object]:
-    """None removes a key."""
+def _follow_keys(source: Endpoint, exclude: tuple[str, ...], *, has_files: bool) -> dict[str, object]:
+    """Return the keys to set under `[follow]`; the value None removes a key."""
     return {"peer": str(source), "files": has_files or None, "exclude": [*dict.fromkeys(exclude)] or None}
 
 
-def _folder(start: Path, spec: ClusterSpec, original: AdoptionRecord | None) -> Path:
-    """That of haop's project: an adopted application has it as a sub-folder."""
+def _project_folder(start: Path, spec: ClusterSpec, original: AdoptionRecord | None) -> Path:
+    """Return the follower's project folder; an adopted application has it as a sub-folder."""
     if (start / CONFIG).exists():
         return start
     if original and original.override and (named := named_folder.folder_in(original.override.text)):
@@ -222,7 +224,7 @@ def _folder(start: Path, spec: ClusterSpec, original: AdoptionRecord | None) -> 
 
 
 def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
-    """Whether the folder has no project, or only a copy of the source's.
+    """Return whether the folder has no project, or only a copy of the source's.
 
     Raises:
         Refused: it has a cluster that takes writes.
@@ -233,12 +235,12 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
         if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / DOT_HAOP).is_dir()]:
             raise Refused(f"{root} already has a {taken[0]}", hint="name another folder; haop does not overwrite it")
         return True
-    # A command that was killed may not have moved the record to the new home.
-    own = pairing.read(records_of(root))
-    if not own and directory.is_new(records_of(root)):
-        own = pairing.read(root / DOT_HAOP)
-    if own and own.stage is not Stage.SOURCE:
-        if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
+    # A command that was killed may not have moved the record to the new state directory.
+    paired = pairing.read(records_of(root))
+    if not paired and directory.is_new(records_of(root)):
+        paired = pairing.read(root / DOT_HAOP)
+    if paired and paired.stage is not Stage.SOURCE:
+        if paired.stage in {Stage.PROMOTING, Stage.YIELDED}:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
         return False
     with tolerated(f"the cluster in {root} could not be examined", HaopError, ValueError):
@@ -251,11 +253,11 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
             and not (root / NODE_FOLDERS.in_project).exists()
         ):
             return True
-        if not own and _has_only_standbys(Cluster.of(load(root))):  # a follower whose record was damaged
+        if not paired and _has_only_standbys(Cluster.of(load(root))):  # a follower whose record was damaged
             return False
     hint = "name another folder; or delete its data first: haop down --volumes"
-    if own:
-        hint = f"if {own.peer} was promoted, let it reach the port under [follow] here: this cluster is then fenced"
+    if paired:
+        hint = f"if {paired.peer} was promoted, let it reach the port under [follow] here: this cluster is then fenced"
     raise Refused(f"{root} has a cluster of its own, which takes writes", hint=hint)
 
 
@@ -277,7 +279,7 @@ def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
 
 
 def _require_disk(path: Path, offer: Offer) -> int | None:
-    """The free bytes for the nodes; None if they are unknown."""
+    """Return the free bytes for the nodes, or None if unknown; raise `Refused` if the clone would not fit."""
     try:
         free = shutil.disk_usage(next(each for each in (path, *path.parents) if each.exists())).free
     except OSError:
@@ -289,62 +291,65 @@ def _require_disk(path: Path, offer: Offer) -> int | None:
     return free
 
 
-def _lines(chosen: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
-    offer, place, host = chosen.offer, chosen.place, chosen.remote.host
-    spec, link = files.specification(chosen.text), link_of(files.specification(chosen.text))
+def _plan_lines(planned: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
+    offer, site, host = planned.offer, planned.site, planned.remote.host
+    spec, link = files.specification(planned.text), link_of(files.specification(planned.text))
     postgres = files.specification(offer.files[CONFIG]).postgres
-    yield f"follow {host} from {place.root}: PostgreSQL {postgres}, {size(offer.bytes)}"
-    if chosen.is_new:
+    yield f"follow {host} from {site.root}: PostgreSQL {postgres}, {size(offer.bytes)}"
+    if planned.is_new:
         yield f"copy its haop.toml, passwords, CA and image; {spec.nodes[0].name} becomes a standby that serves reads"
-    elif chosen.deletes_data:
+    elif planned.deletes_data:
         yield f"{host} has another database than this machine; if only this one has your data: {findings.ACCEPT_LOSS}"
     elif is_clone:
         yield "clone it again, because it was upgraded; the data here stay until the clone is complete"
-    own = None if chosen.is_new else channel.own_certificate(records_of(place.root))
-    if offer.follower and offer.follower_certificate != own:
+    certificate = None if planned.is_new else channel.own_certificate(records_of(site.root))
+    if offer.follower and offer.follower_certificate != certificate:
         risk = "; it is not fenced yet: erase it, or it takes writes when it starts" if offer.awaits_divergence else ""
         yield f"its other machine, {offer.follower}, will no longer be admitted{risk}"
-    if pairing.stage_of(records_of(place.root)) is Stage.DEMOTED and not is_clone:
+    if pairing.stage_of(records_of(site.root)) is Stage.DEMOTED and not is_clone:
         yield "commits that only this machine has are discarded; their WAL is kept"
-    yield f"open port {place.source.port} there and {link and link.port} here; each admits only the other machine"
-    if chosen.is_new and link and link.port != place.source.port:
-        yield f"port {place.source.port} is in use on this machine, so allow {link.port} in its firewall"
+    yield f"open port {site.source.port} there and {link and link.port} here; each admits only the other machine"
+    if planned.is_new and link and link.port != site.source.port:
+        yield f"port {site.source.port} is in use on this machine, so allow {link.port} in its firewall"
     yield f"while this machine is off, {host} keeps up to {offer.wal_limit} of WAL for it; no commit waits for it"
     if free is not None and free < offer.bytes * len(spec.nodes) * _DISK_FACTOR:
         yield f"{size(free)} are free: too little for the {len(spec.nodes)} nodes that run after haop promote"
-    if chosen.is_new:
+    if planned.is_new:
         for archive in archives(spec.sidecars).values():
             yield f"after haop promote, backups go to {archive.repository} on this machine"
-    if place.copy:
-        yield f"add haop's lines for the service {place.copy.lines.service} to {Path(place.copy.lines.file).name}"
+    if site.copy:
+        yield f"add haop's lines for the service {site.copy.lines.service} to {Path(site.copy.lines.file).name}"
 
 
-def _lines_of_files(chosen: Plan) -> Iterator[str]:
-    if chosen.application:
-        yield from file_plan.describe(chosen.application)
+def _file_sync_lines(planned: Plan) -> Iterator[str]:
+    if planned.application:
+        yield from file_sync_plan.describe(planned.application)
         return
-    place, spec = chosen.place, files.specification(chosen.text)
-    if (theirs := link_of(files.specification(chosen.offer.files[CONFIG]))) and theirs.files:
+    site, spec = planned.site, files.specification(planned.text)
+    if (theirs := link_of(files.specification(planned.offer.files[CONFIG]))) and theirs.files:
         yield "end the copy of the application's files; no file is deleted"
-    mounted = (source for source, _, _ in spec.compose.mounts) if chosen.is_new else ()
-    if others := dict.fromkeys((*(place.copy.other_volumes if place.copy else ()), *mounted)):
+    mounted = (source for source, _, _ in spec.compose.mounts) if planned.is_new else ()
+    if others := dict.fromkeys((*(site.copy.other_volumes if site.copy else ()), *mounted)):
         yield f"haop does not copy the application's other volumes and folders: {', '.join(others)}"
-    if chosen.offer.application:
+    if planned.offer.application:
         yield "for a copy of the application's files: haop follow --files"
 
 
-def _sync_for_nodes(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
-    """If the nodes mount a part of the copy, that comes first: Docker would create a folder in place of a file."""
+def _sync_for_nodes(cluster: Cluster, planned: Plan, progress: Progress) -> None:
+    """Run a first sync before the nodes are created, if they mount a synced path.
+
+    Docker would create a folder in place of a missing file.
+    """
     sources = (source for source, _, _ in cluster.project.spec.compose.mounts)
-    if not (chosen.application and any(map(chosen.application.brings, sources))):
+    if not (planned.application and any(map(planned.application.brings, sources))):
         return
     image = guard.image()
     if not Containers("", None).has_image(image["image"]):
         with progress.step(f"build {image['image']}") as report:
             compose.build(image["image"], guard.image_folder(), image["arguments"], report)
-    _pair(cluster, chosen, progress)
-    application.first_sync(cluster, chosen.application, progress)
-    _end_file_sync(cluster)  # until the records, which its container mounts, have moved to the home
+    _pair(cluster, planned, progress)
+    application_setup.first_sync(cluster, planned.application, progress)
+    _end_file_sync(cluster)  # until the records, which its container mounts, have moved to the state directory
 
 
 def _end_file_sync(cluster: Cluster) -> None:
@@ -363,25 +368,25 @@ def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
     apply(whole, progress)
 
 
-def _pair(cluster: Cluster, chosen: Plan, progress: Progress) -> None:
-    records, remote, link = cluster.project.records, chosen.remote, link_of(cluster.project.spec)
+def _pair(cluster: Cluster, planned: Plan, progress: Progress) -> None:
+    records, remote, link = cluster.project.records, planned.remote, link_of(cluster.project.spec)
     assert link
     request: dict[str, object] = {
         "ask": "admit",
         "machine": platform.node(),
         "certificate": channel.own_certificate(records),
     }
-    if chosen.application:
-        request |= {"chosen": chosen.application.chosen, "declined": chosen.application.record.declined}
+    if planned.application:
+        request |= {"chosen": planned.application.chosen, "declined": planned.application.record.declined}
     with progress.step(f"let {remote.host} admit this machine") as report:
         admitted = converted(
-            remote.ask(request | {"port": chosen.place.source.port, "peer_port": link.port}, report), Admission
+            remote.ask(request | {"port": planned.site.source.port, "peer_port": link.port}, report), Admission
         )
     stored.write(records, PEER_FILES, admitted.files)
     if (before := pairing.read(records)) and before.peer_certificate != admitted.certificate:
         running_services.forget_source(records)
     facts = {"peer_certificate": admitted.certificate, "term": admitted.term, "url": remote.url}
-    pairing.update(records, lambda own: replace(own, peer=remote.host, is_ended=False, **facts))  # type: ignore[arg-type]
+    pairing.update(records, lambda paired: replace(paired, peer=remote.host, is_ended=False, **facts))  # type: ignore[arg-type]
     problems = []
 
     def answers() -> bool:

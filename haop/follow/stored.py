@@ -14,7 +14,7 @@ _MOST_EARLIER = 5
 
 
 def read(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:
-    """The texts by their file names; none if they are not stored."""
+    """Return the stored texts by file name; empty if none are stored."""
     return record.read(records) or {}
 
 
@@ -24,11 +24,15 @@ def write(records: Path, record: Record[dict[str, str]], files: Mapping[str, str
 
 
 def variables(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:
+    """Return the variables of the `.env` in a record."""
     return env_file.values(read(records, record).get(ENV, ""))
 
 
 def earlier_passwords(records: Path) -> dict[str, list[str]]:
-    """By key, what the source's `.env` had before, the newest first. A follower's data may still have any of them."""
+    """Return the former passwords of the source's `.env` by key, the newest first.
+
+    A follower's data may still have any of them.
+    """
     return EARLIER_PASSWORDS.read(records) or {}
 
 
@@ -49,7 +53,7 @@ def note_earlier_passwords(records: Path, record: Record[dict[str, str]], files:
 
 
 def is_role_password(key: str) -> bool:
-    """Whether a key of `.env` is the password of a role, which the data have, too."""
+    """Return whether a key of `.env` is the password of a role, which the data have, too."""
     return bool(re.fullmatch(r"(DATABASE|HAOP_ADMIN|MONITOR|POSTGRES|REPLICATION|REWIND|ROLE_\w+)_PASSWORD", key))
 
 

@@ -1,4 +1,4 @@
-"""The guard's part: it stops the cluster for a hand-over, fences a superseded one, and makes a former source follow."""
+"""The guard's part: it stops the cluster for a hand-over, fences a demoted one, and makes a former source follow."""
 
 import json
 import logging
@@ -42,21 +42,24 @@ _LOGICAL_SLOTS = "FROM pg_replication_slots WHERE slot_type = 'logical'"
 
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:
-    """Run until the event is set; set it if the cluster has another role than that with which the guard started."""
-    project, settled, kept = cluster.project, None, None
+    """Keep the cluster in line with the pairing's stage, and answer the link, until the event is set.
+
+    The event is set here if the cluster's role has changed since the guard started.
+    """
+    project, reconciled, mirrored = cluster.project, None, None
     lent_at = reported_at = 0.0
     (path := GUARD_SOCKET.path(project.records)).unlink(missing_ok=True)
     with closing(socket.socket(socket.AF_UNIX)) as listener, closing(Lease(project)) as lease:
         listener.bind(str(path))
         listener.listen()
         listener.settimeout(_PAUSE_SECONDS)
-        while not until.is_set() and (own := pairing.read(project.records)):
-            if own != kept:
+        while not until.is_set() and (paired := pairing.read(project.records)):
+            if paired != mirrored:
                 pairing.copy_to_mirror(project.records)
-                kept = own
-            if own != settled and _settle(cluster, own):
-                settled = own
-            if own.stage is Stage.FOLLOWER:
+                mirrored = paired
+            if paired != reconciled and _reconcile_stage(cluster, paired):
+                reconciled = paired
+            if paired.stage is Stage.FOLLOWER:
                 with suppress(OSError):
                     configuration.note_agreement(project)
                 if time.monotonic() - lent_at > _LEND_SECONDS:
@@ -66,12 +69,12 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
             if time.monotonic() - reported_at > _REPORT_SECONDS:
                 reported_at = time.monotonic()
                 with tolerated("the application's images were not examined", HaopError, OSError):
-                    reporting.renew(project, own, cluster.runtime.containers(LINK))
-            lease.tend(own.stage)
+                    reporting.renew(project, paired, cluster.runtime.containers(LINK))
+            lease.tend(paired.stage)
             announcement.renew(project)
-            if own.stage.has_one_node != project.spec.follows:
+            if paired.stage.has_one_node != project.spec.follows:
                 _LOG.info("the cluster has another role: the guard restarts")
-                announcement.of_new_role(project, own)
+                announcement.of_new_role(project, paired)
                 until.set()
             with suppress(TimeoutError):
                 _serve(cluster, lease, listener.accept()[0])
@@ -79,7 +82,7 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
 
 
 def fence(cluster: Cluster) -> list[str]:
-    """Fence all nodes, and stop the services that write backups or serve clients. Returns the nodes that were not."""
+    """Fence all nodes, and stop the services that write backups or serve clients. Returns the newly fenced nodes."""
     runtime = cluster.runtime
     assert runtime.data
     states = {node.name: runtime.state(node.name) for node in cluster.project.spec.nodes}
@@ -92,48 +95,50 @@ def fence(cluster: Cluster) -> list[str]:
 
 
 def complete_demotion(cluster: Cluster, progress: Progress) -> Divergence | None:
-    """For a command: do what the guard has not done yet. Returns what only this cluster has; None if it is not fenced.
+    """Fence a demoted cluster and save its diverged WAL, unless the guard has done so already.
+
+    Returns the commits that only this cluster has; None if the cluster is not demoted.
 
     Raises:
-        Refused: the other machine has not reported its primary, without which that cannot be found.
+        Refused: the other machine has not reported its primary, without which the divergence cannot be found.
     """
-    project, own = cluster.project, pairing.read(cluster.project.records)
-    if not own or own.stage is not Stage.DEMOTED:
+    project, paired = cluster.project, pairing.read(cluster.project.records)
+    if not paired or paired.stage is not Stage.DEMOTED:
         return None
     fence(cluster)
-    if own.divergence or own.is_ended:  # then the rewind keeps the WAL
-        return own.divergence
+    if paired.divergence or paired.is_ended:  # then the rewind keeps the WAL
+        return paired.divergence
     if not (primary := divergence.successor(project)):
-        raise Refused(f"{own.peer} has no primary yet", hint="see its state there: haop status")
+        raise Refused(f"{paired.peer} has no primary yet", hint="see its state there: haop status")
     with progress.step("keep the WAL that only this machine has"):
-        return divergence.save_wal(cluster, own, primary)
+        return divergence.save_wal(cluster, paired, primary)
 
 
-def _settle(cluster: Cluster, own: Pairing) -> bool:
-    """Do what the stage asks for. Returns whether nothing is left."""
+def _reconcile_stage(cluster: Cluster, paired: Pairing) -> bool:
+    """Fence, save WAL or follow, as the pairing's stage requires; return whether nothing is left to do."""
     project = cluster.project
-    if own.stage is Stage.SOURCE and own.awaits_divergence:
-        if found := divergence.take_report(project, own):
-            record(project, "guard returned", f"{own.peer} is fenced; {found.summary} had not arrived here")
+    if paired.stage is Stage.SOURCE and paired.awaits_divergence:
+        if found := divergence.take_report(project, paired):
+            record(project, "guard returned", f"{paired.peer} is fenced; {found.summary} had not arrived here")
         return False
-    if own.stage is Stage.DEMOTED:
+    if paired.stage is Stage.DEMOTED:
         if fenced := fence(cluster):  # without the lock: no command may delay it
-            record(project, "guard superseded", f"{own.peer} was promoted; fenced {', '.join(fenced)}")
-        if not own.divergence and not project.spec.follows and (primary := divergence.successor(project)):
+            record(project, "guard superseded", f"{paired.peer} was promoted; fenced {', '.join(fenced)}")
+        if not paired.divergence and not project.spec.follows and (primary := divergence.successor(project)):
             with guard_hold.guard_may_act(project) as allowed:
-                if allowed and pairing.read(project.records) == own:
-                    divergence.save_wal(cluster, own, primary)
-        return own.divergence is not None
-    if own.stage in {Stage.YIELDED, Stage.FOLLOWER}:
+                if allowed and pairing.read(project.records) == paired:
+                    divergence.save_wal(cluster, paired, primary)
+        return paired.divergence is not None
+    if paired.stage in {Stage.YIELDED, Stage.FOLLOWER}:
         with guard_hold.guard_may_act(project) as allowed:
-            if allowed and pairing.read(project.records) == own:
-                (_follow if own.stage is Stage.FOLLOWER else fence)(cluster)
+            if allowed and pairing.read(project.records) == paired:
+                (_start_as_follower if paired.stage is Stage.FOLLOWER else fence)(cluster)
             return allowed
     return True
 
 
-def _follow(cluster: Cluster) -> None:
-    """After a planned hand-over the first node follows by itself."""
+def _start_as_follower(cluster: Cluster) -> None:
+    """Stop the source's services, and start the fenced first node as a standby, as after a planned hand-over."""
     runtime, name = cluster.runtime, cluster.project.spec.nodes[0].name
     assert runtime.data
     stop_resting(cluster)
@@ -156,24 +161,26 @@ def _serve(cluster: Cluster, lease: Lease, connection: socket.socket) -> None:
 
 
 def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mapping[str, Any]:
-    project, own = cluster.project, pairing.read(cluster.project.records)
+    project, paired = cluster.project, pairing.read(cluster.project.records)
     if request["ask"] == "keep":
         pairing.copy_to_mirror(project.records)
         return {}
-    if not own or own.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
+    if not paired or paired.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")
     if request["ask"] == "services":
-        report = reporting.renew(project, own, cluster.runtime.containers(LINK))
-        return asdict(report or ServicesReport(term=own.term))
+        report = reporting.renew(project, paired, cluster.runtime.containers(LINK))
+        return asdict(report or ServicesReport(term=paired.term))
     if request["ask"] == "keep-application-stopped":
         return lease.renew()
     if request["ask"] == "release-application":
         lease.end()
-        return {"starts": own.stage is Stage.SOURCE}
-    return _answer_unless_busy(cluster, lease, own, request)
+        return {"starts": paired.stage is Stage.SOURCE}
+    return _answer_unless_busy(cluster, lease, paired, request)
 
 
-def _answer_unless_busy(cluster: Cluster, lease: Lease, own: Pairing, request: Mapping[str, Any]) -> Mapping[str, Any]:
+def _answer_unless_busy(
+    cluster: Cluster, lease: Lease, paired: Pairing, request: Mapping[str, Any]
+) -> Mapping[str, Any]:
     project = cluster.project
     if running := locks.command(project):
         raise Refused(f"haop {running.get('command')} is running there", hint="wait for its end")
@@ -184,11 +191,11 @@ def _answer_unless_busy(cluster: Cluster, lease: Lease, own: Pairing, request: M
         with guard_hold.acting(project, _ACTION_SECONDS):
             if request.get("needs_lease"):
                 lease.require_unbroken()
-            return _yield(cluster, own, accept_loss=not request["must_follow"])
-    return {**_of_primary(cluster, own, request), **_of_application(cluster)}
+            return _yield_writes(cluster, paired, accept_loss=not request["must_follow"])
+    return {**_primary_state(cluster, paired, request), **_application_state(cluster)}
 
 
-def _of_application(cluster: Cluster) -> Mapping[str, Any]:
+def _application_state(cluster: Cluster) -> Mapping[str, Any]:
     project = cluster.project
     if project.spec.application.service:
         with tolerated("a hand-over cannot stop the application"):
@@ -196,20 +203,20 @@ def _of_application(cluster: Cluster) -> Mapping[str, Any]:
     return {}
 
 
-def _of_primary(cluster: Cluster, own: Pairing, request: Mapping[str, Any]) -> Mapping[str, Any]:
+def _primary_state(cluster: Cluster, paired: Pairing, request: Mapping[str, Any]) -> Mapping[str, Any]:
     if not (primary := cluster.engine.observe().primary):
-        return {"primary": None, "has_yielded": own.stage is Stage.YIELDED}
+        return {"primary": None, "has_yielded": paired.stage is Stage.YIELDED}
     lsn = (
         work.prepare_hand_over(cluster.runtime, primary.name, cluster.accounts.admin)
         if request["ask"] == "prepare"
         else None
     )
-    warnings = [*_left_behind(cluster, primary)] if request["ask"] == "check" else []
+    warnings = [*_unreplicated_warnings(cluster, primary)] if request["ask"] == "check" else []
     return {"primary": primary.name, "system": primary.server.system_identifier, "lsn": str(lsn), "warnings": warnings}
 
 
-def _left_behind(cluster: Cluster, primary: Reachable) -> Iterator[str]:
-    """What the other machine will not have, although it gets every commit."""
+def _unreplicated_warnings(cluster: Cluster, primary: Reachable) -> Iterator[str]:
+    """Yield warnings about what the other machine will lack, although it gets every commit."""
     try:
         found = survey(primary, [], cluster.accounts)
         yield from (each.message for each in for_switchover(cluster.project.spec, found))
@@ -222,8 +229,11 @@ def _left_behind(cluster: Cluster, primary: Reachable) -> Iterator[str]:
         yield f"unlogged tables and logical slots stay behind; they were not examined: {error.message}"
 
 
-def _yield(cluster: Cluster, before: Pairing, *, accept_loss: bool) -> Mapping[str, Any]:
-    """Stop for good. Returns the last record, if the primary has shut down cleanly. Safe to repeat."""
+def _yield_writes(cluster: Cluster, before: Pairing, *, accept_loss: bool) -> Mapping[str, Any]:
+    """Stop and fence the primary for a hand-over. Safe to repeat.
+
+    Returns the position of the last WAL record, if the primary has shut down cleanly.
+    """
     project, runtime = cluster.project, cluster.runtime
     assert runtime.data
     primary = cluster.engine.observe().primary
@@ -232,10 +242,10 @@ def _yield(cluster: Cluster, before: Pairing, *, accept_loss: bool) -> Mapping[s
             "it has no primary", hint=Hint("repair it there: haop up; or here: haop promote --accept-loss", "up")
         )
 
-    def yielded(own: Pairing) -> Pairing:
-        if own.stage is not Stage.SOURCE:
-            return own
-        return replace(own, stage=Stage.YIELDED, former_primary=primary.name if primary else None)
+    def yielded(paired: Pairing) -> Pairing:
+        if paired.stage is not Stage.SOURCE:
+            return paired
+        return replace(paired, stage=Stage.YIELDED, former_primary=primary.name if primary else None)
 
     with audited(project, "guard hand-over") as outcome:
         outcome.detail = f"stopped for haop promote on {before.peer}"

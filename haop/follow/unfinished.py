@@ -9,24 +9,29 @@ from haop.project.unfinished import Unfinished, in_progress, interrupted
 from haop.state.core import pairing
 from haop.state.core.pairing import Stage
 
-_OWN = frozenset({"follow", "promote"})
+_ALLOWED_COMMANDS = frozenset({"follow", "promote"})
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
-    if not (own := pairing.read(project.records)):
+    """Yield the promotion, hand-over or demotion that is not complete on this machine."""
+    if not (paired := pairing.read(project.records)):
         return
-    if own.stage is Stage.PROMOTING:
+    if paired.stage is Stage.PROMOTING:
         found = interrupted("interrupted: haop promote", "complete it: haop promote")
-        yield Unfinished(in_progress("haop promote").finding if locks.command(project) else found, _OWN)
-    elif own.stage is Stage.YIELDED:
-        message = f"this cluster has stopped for a hand-over to {own.peer}, which is not complete"
-        hint = f"complete it on {own.peer}: haop promote; or take the writes back here: haop promote"
-        yield Unfinished(Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint), _OWN)
-    elif own.stage is Stage.DEMOTED:
-        message = f"{own.peer} was promoted, and takes the writes; this cluster is fenced"
-        message += f"; it has {own.divergence.summary} that {own.peer} lacks" if own.divergence else ""
-        hint = f"make this cluster the follower of {own.peer}: haop follow"
+        yield Unfinished(in_progress("haop promote").finding if locks.command(project) else found, _ALLOWED_COMMANDS)
+    elif paired.stage is Stage.YIELDED:
+        message = f"this cluster has stopped for a hand-over to {paired.peer}, which is not complete"
+        hint = f"complete it on {paired.peer}: haop promote; or take the writes back here: haop promote"
+        yield Unfinished(
+            Finding(code="source-no-primary", severity=Severity.ERROR, message=message, hint=hint), _ALLOWED_COMMANDS
+        )
+    elif paired.stage is Stage.DEMOTED:
+        message = f"{paired.peer} was promoted, and takes the writes; this cluster is fenced"
+        message += f"; it has {paired.divergence.summary} that {paired.peer} lacks" if paired.divergence else ""
+        hint = f"make this cluster the follower of {paired.peer}: haop follow"
         link = link_of(project.spec)
-        if not (link and link.files):  # with a copy of its files, haop stops the application
+        if not (link and link.files):  # with the file sync, haop stops the application
             hint = f"stop the application here; then {hint}"
-        yield Unfinished(Finding(code="superseded", severity=Severity.ERROR, message=message, hint=hint), _OWN)
+        yield Unfinished(
+            Finding(code="superseded", severity=Severity.ERROR, message=message, hint=hint), _ALLOWED_COMMANDS
+        )

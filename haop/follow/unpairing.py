@@ -1,4 +1,4 @@
-"""`haop follow --stop`: end the relation, from either machine."""
+"""`haop follow --stop`: end the pairing, from either machine."""
 
 import logging
 from contextlib import suppress
@@ -28,33 +28,40 @@ _LOG = logging.getLogger(__name__)
 _WITHOUT_TABLE = Edit(CONFIG, partial(toml_text.without_table, table=TABLE))
 
 
-def question(own: Pairing) -> str:
-    """Raises `Refused` in the middle of a hand-over."""
-    if own.stage in {Stage.PROMOTING, Stage.YIELDED}:
+def question(paired: Pairing) -> str:
+    """Return the question that confirms the end of the pairing.
+
+    Raises `Refused` in the middle of a hand-over.
+    """
+    if paired.stage in {Stage.PROMOTING, Stage.YIELDED}:
         raise Refused("a hand-over is not complete", hint="complete it, or take the writes back: haop promote")
-    if own.stage is not Stage.SOURCE:
-        return f"Stop following {own.peer}? The data here stay as they are, and take no writes."
-    risk = f" {own.peer} is not fenced yet: if it starts again, it takes writes, too." if own.awaits_divergence else ""
-    return f"End the relation with {own.peer}? This machine will then have the only copy.{risk}"
+    if paired.stage is not Stage.SOURCE:
+        return f"Stop following {paired.peer}? The data here stay as they are, and take no writes."
+    risk = (
+        f" {paired.peer} is not fenced yet: if it starts again, it takes writes, too."
+        if paired.awaits_divergence
+        else ""
+    )
+    return f"End the relation with {paired.peer}? This machine will then have the only copy.{risk}"
 
 
 def end(cluster: Cluster, progress: Progress) -> bool:
-    """Returns whether the other machine has learnt of it. A source loses its port and its slot."""
+    """End the pairing, and return whether the other machine was notified. A source loses its port and its slot."""
     project = cluster.project
     with audited(project, "follow --stop") as outcome:
-        own = pairing.update(project.records, lambda each: replace(each, is_ended=True))
-        outcome.detail = own.peer
-        with progress.step(f"tell {own.peer}"):
-            is_told = not own.peer_certificate or _tell(project, own) or _has_asked(project)
+        paired = pairing.update(project.records, lambda each: replace(each, is_ended=True))
+        outcome.detail = paired.peer
+        with progress.step(f"tell {paired.peer}"):
+            is_notified = not paired.peer_certificate or _notify_peer(project, paired) or _await_peer_exchange(project)
         pairing.update(project.records, lambda each: replace(each, peer_certificate=""))
         containers.reconcile(cluster)
-        if own.stage is Stage.SOURCE:
+        if paired.stage is Stage.SOURCE:
             up.up(cluster, progress, declarations=False)
-    return is_told
+    return is_notified
 
 
 def remove(cluster: Cluster) -> Cluster:
-    """On a source: remove the link, the slots, the table and the record. Safe to repeat."""
+    """Remove a source's link, the follower's slots, the table `[follow]` and the pairing's records. Safe to repeat."""
     cluster.runtime.remove(LINK)
     for node in cluster.engine.observe().reachable:
         with (
@@ -67,11 +74,16 @@ def remove(cluster: Cluster) -> Cluster:
 
 
 def after_deletion(project: Project) -> None:
-    """The source must not keep WAL for a follower that is gone, and a follower must not take its source for lost."""
-    if own := pairing.read(project.records):
-        is_told = _tell(project, own)
-        if not is_told and own.stage is Stage.FOLLOWER and own.peer_certificate:
-            _LOG.warning("%s was not reached, and may keep WAL for this follower; there: haop follow --stop", own.peer)
+    """Notify the other machine that this cluster was deleted, and forget the pairing.
+
+    The source must not keep WAL for a follower that is gone, and a follower must not take its source for lost.
+    """
+    if paired := pairing.read(project.records):
+        is_notified = _notify_peer(project, paired)
+        if not is_notified and paired.stage is Stage.FOLLOWER and paired.peer_certificate:
+            _LOG.warning(
+                "%s was not reached, and may keep WAL for this follower; there: haop follow --stop", paired.peer
+            )
     _forget(project)
 
 
@@ -80,8 +92,8 @@ def _forget(project: Project) -> None:
     declarations.delete(project, Deleted.WITH_PAIRING)
 
 
-def _tell(project: Project, own: Pairing) -> bool:
-    link, report = link_of(project.spec), Report(stage=own.stage, term=own.term, is_ended=True)
+def _notify_peer(project: Project, paired: Pairing) -> bool:
+    link, report = link_of(project.spec), Report(stage=paired.stage, term=paired.term, is_ended=True)
     with suppress(HaopError):  # the callers report it; a source may not know its follower's address
         channel.ask(
             project.records, link.peer if link else None, {"ask": "exchange", "report": asdict(report), "files": None}
@@ -90,11 +102,14 @@ def _tell(project: Project, own: Pairing) -> bool:
     return False
 
 
-def _has_asked(project: Project) -> bool:
-    """A machine behind NAT learns it at its next exchange."""
+def _await_peer_exchange(project: Project) -> bool:
+    """Wait briefly, and return whether the other machine has learnt of the end in an exchange of its own.
+
+    A machine behind NAT learns it only that way.
+    """
     with suppress(DeadlineExceeded):
         return wait_until(
-            lambda: not ((own := pairing.read(project.records)) and own.peer_certificate),
+            lambda: not ((paired := pairing.read(project.records)) and paired.peer_certificate),
             deadline=3 * INTERVAL_SECONDS,
             pause=0.1,
             waiting_for="the other machine",

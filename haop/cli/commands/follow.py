@@ -1,4 +1,4 @@
-"""follow, promote: keep a copy of the cluster on a second machine, and take the writes over there."""
+"""follow, promote: keep a standby of the cluster on a second machine, and take the writes over there."""
 
 import json
 from dataclasses import asdict
@@ -72,7 +72,7 @@ def follow(
     if serve:
         _serve(ctx, serve)
         return
-    from haop.cli.output import follow as results
+    from haop.cli.output import follow as follow_output
     from haop.follow import request, setup
     from haop.follow.application.setup import SyncOptions
 
@@ -81,25 +81,28 @@ def follow(
         return open_cluster(ctx, changing="follow", reads=Reads.FOLDER_IF_VALID)
 
     def ask(question: str) -> bool:
-        """A dry run shows the plan for the default answer; --yes alone copies no files."""
+        """Return whether the operator agrees to the file sync.
+
+        A dry run shows the plan for the default answer; --yes alone copies no files.
+        """
         if yes:
             return False
         return dry_run or (terminal.can_answer and terminal.agrees(question))
 
-    terminal, wish = Terminal(yes), SyncOptions(files=files, exclude=tuple(exclude or ()), ask=ask)
+    terminal, sync_options = Terminal(yes), SyncOptions(files=files, exclude=tuple(exclude or ()), ask=ask)
     if stop:
-        show(results.ended(*request.stop(open_cluster(ctx, changing="follow"), terminal)), as_json)
+        show(follow_output.ended(*request.stop(open_cluster(ctx, changing="follow"), terminal)), as_json)
         return
     origin = source or request.resume(options.folder(ctx), port, changes_files=changes_files)
     if isinstance(origin, str):
         options.become_owner(options.folder(ctx).resolve())
-    plan = setup.plan(origin, options.folder(ctx), port, wish, terminal) if isinstance(origin, str) else origin
+    plan = setup.plan(origin, options.folder(ctx), port, sync_options, terminal) if isinstance(origin, str) else origin
     if dry_run:
-        show(results.planned("haop.follow/1", request.lines(plan)), as_json)
+        show(follow_output.planned("haop.follow/1", request.lines(plan)), as_json)
         return
     cluster, assessment = request.run(plan, open_locked, terminal)
     tolerated = ("commits-lost",) if isinstance(plan, request.TurnAround) else ()
-    show(results.followed(cluster, assessment, tolerated=tolerated), as_json)
+    show(follow_output.followed(cluster, assessment, tolerated=tolerated), as_json)
 
 
 def promote(
@@ -131,7 +134,7 @@ def promote(
       haop promote
       haop promote --accept-loss   if the first machine is lost
     """
-    from haop.cli.output import follow as results
+    from haop.cli.output import follow as follow_output
     from haop.follow import promotion, promotion_plan
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND), Terminal(yes)
@@ -139,7 +142,7 @@ def promote(
     is_asked = terminal.can_answer and not yes
     plan = promotion_plan.with_application(cluster.project, plan, start=start_application, is_asked=is_asked)
     if dry_run:
-        show(results.planned("haop.promote/1", plan.lines), as_json)
+        show(follow_output.planned("haop.promote/1", plan.lines), as_json)
         return
     terminal.tell(plan.lines)
     if plan.needs_word:
@@ -149,7 +152,7 @@ def promote(
     if plan.needs_word:
         promotion_plan.require_still_silent(cluster)
     done = promotion.run(cluster, plan, terminal)
-    result = results.promoted(done.cluster, done.assessment, plan, done.command)
+    result = follow_output.promoted(done.cluster, done.assessment, plan, done.command)
     if done.failure:
         show(Result(result.text), as_json)
         raise done.failure

@@ -19,23 +19,30 @@ from haop.operations.status import Assessment
 
 
 def planned(schema: str, lines: Sequence[str]) -> Result:
+    """Return the result of a dry run."""
     return Result(["plan:", *(f"  {line}" for line in lines)], {"schema": schema, "done": False, "plan": [*lines]})
 
 
-def ended(peer: str | None, is_told: bool) -> Result:
+def ended(peer: str | None, is_notified: bool) -> Result:
+    """Return the result of `haop follow --stop`."""
     text = f"the relation with {peer} has ended" if peer else "this cluster has no second machine"
-    return Result([text], {"schema": "haop.follow/1", "done": True, "ended": bool(peer), "other_machine_told": is_told})
+    return Result(
+        [text], {"schema": "haop.follow/1", "done": True, "ended": bool(peer), "other_machine_told": is_notified}
+    )
 
 
 def followed(cluster: Cluster, assessment: Assessment, *, tolerated: Sequence[str]) -> Result:
-    """The status of a new follower, and what comes next."""
+    """Return the status of a new follower, and what comes next."""
     usual = status_result(cluster.project.spec, assessment, tolerated=tolerated)
     advice = "\ndo not start the application on this machine; next, test the follower: haop drill follower"
     return usual if usual.exit_code else usual._replace(text=chain(usual.text, [advice]))
 
 
 def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str | None = None) -> Result:
-    """The new status. An open loss is no failure of this command, so it is named last, with what remains to do."""
+    """Return the status after a promotion.
+
+    An open loss is no failure of this command, so it is named last, with what remains to do.
+    """
     spec, primary = cluster.project.spec, assessment.status.primary
     start = [f"start the application: {command}"] if command else []
     before = [f"this machine takes the writes; {each}" for each in start]
@@ -57,19 +64,20 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
         "find out what your application must write again, then: haop acknowledge",
         *([f"on {plan.peer}, as soon as it runs: haop follow"] if is_away else []),
     ]
-    ending = [
+    closing_lines = [
         styled(f"\npromoted: {primary.name} on this machine takes the writes", "bold green"),
         *(one_line(finding.message) for finding in lost),
         "the cluster counts as degraded until all of this is done:",
         *(f"  {number}. {step}" for number, step in enumerate(steps, 1)),
     ]
-    return usual._replace(text=chain([status(spec, others)], connection_lines(cluster), ending))
+    return usual._replace(text=chain([status(spec, others)], connection_lines(cluster), closing_lines))
 
 
 def drilled(proof: Proof) -> Result:
+    """Return the result of `haop drill follower`."""
     document = {"schema": "haop.drill-follower/1", "passed": not proof.failure, **asdict(proof)}
     document["problem"] = proof.failure
-    application = [*_readiness(proof.application)] if proof.application else []
+    application = [*_readiness_lines(proof.application)] if proof.application else []
     if proof.problem:
         lines = [f"failed: {proof.problem}", "hint: clone the follower again: haop rebuild NODE"]
         return Result([*lines, *application], document, 3)
@@ -85,7 +93,7 @@ def drilled(proof: Proof) -> Result:
     return Result([*lines, *application], document, 3 if proof.failure else 0)
 
 
-def _readiness(found: Readiness) -> Iterator[str]:
+def _readiness_lines(found: Readiness) -> Iterator[str]:
     for problem in found.problems:
         yield f"{'failed' if found.fails else 'warning'}: {one_line(problem.message)}"
         yield f"  hint: {one_line(problem.hint or '')}"

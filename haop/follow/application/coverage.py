@@ -1,4 +1,4 @@
-"""Findings about what the copy leaves out although the user has not chosen that."""
+"""Findings about mounts and images that the follower lacks, although the user has not excluded them."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -27,51 +27,60 @@ from haop.system.tolerance import tolerated
 NOT_COPIED = "files-not-copied"
 
 
-def findings(project: Project, own: Pairing) -> Iterator[Finding]:
-    """For a cluster with `[follow] files`. Only a command sees them, because they need the application's folder."""
-    command = f"{follow_command(own)} --files"
-    if own.stage is not Stage.FOLLOWER:
-        command = f"on {own.peer}: haop follow --files"
+def findings(project: Project, paired: Pairing) -> Iterator[Finding]:
+    """Yield the findings about what the file sync leaves out, for a cluster with `[follow] files`.
+
+    Only a command sees these findings, because they need the application's folder.
+    """
+    command = f"{follow_command(paired)} --files"
+    if paired.stage is not Stage.FOLLOWER:
+        command = f"on {paired.peer}: haop follow --files"
     if not (record := SYNCED_MOUNTS.read(project)):
         message = "[follow] has files = true, but no places are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
-    elif own.stage is Stage.SOURCE and (found := survey.examine(project, only_mounts=True)) and not found.problem:
+    elif paired.stage is Stage.SOURCE and (found := survey.examine(project, only_mounts=True)) and not found.problem:
         yield from of_mounts(found, record, (*found.exclude, *their_exclude(project)), command)
-    elif own.stage is Stage.FOLLOWER:
-        yield from of_follower(project, own)
+    elif paired.stage is Stage.FOLLOWER:
+        yield from of_follower(project, paired)
 
 
-def of_follower(project: Project, own: Pairing) -> Iterator[Finding]:
-    """What the Compose files that have arrived need, and this machine lacks. A failure must not stop a promotion."""
+def of_follower(project: Project, paired: Pairing) -> Iterator[Finding]:
+    """Yield findings for the mounts and images that the synced Compose files need and the follower lacks.
+
+    A failure is only logged, because it must not stop a promotion.
+    """
     with tolerated("the application's volumes and images were not examined", HaopError, OSError):
         if not ((record := synced_mounts.active(project)) and (found := survey.examine(project))) or found.problem:
             return
-        command, exclude = f"{follow_command(own)} --files", (*found.exclude, *their_exclude(project))
+        command, exclude = f"{follow_command(paired)} --files", (*found.exclude, *their_exclude(project))
         found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
         yield from (each for each in of_mounts(found, record, exclude, command) if each.code == NOT_COPIED)
         if missing := _missing_images(project, found):
             message = (
                 f"this follower lacks images, which a promotion must pull or build: {', '.join(missing)}; "
-                f"to get them while {own.peer} runs: {command}"
+                f"to get them while {paired.peer} runs: {command}"
             )
             yield Finding(code="follower-lacks-images", severity=Severity.INFO, message=message)
 
 
-def new_volumes(project: Project, own: Pairing) -> Iterator[Finding]:
-    """For the source's guard, which reads no Compose file: the project's volumes that are used and not copied."""
-    report, record = running_services.own(project.records, own.term), synced_mounts.active(project)
-    if not (report and record and (lines := override_of(project)) and (link := link_of(project.spec))):
+def new_volumes(project: Project, paired: Pairing) -> Iterator[Finding]:
+    """Yield a finding if the application uses volumes of its Compose project that are not synced.
+
+    This is for the source's guard, which reads no Compose file.
+    """
+    report, record = running_services.own(project.records, paired.term), synced_mounts.active(project)
+    if not (report and record and (override := override_of(project)) and (link := link_of(project.spec))):
         return
-    prefix, exclude = f"{lines.project.name}_", (*link.exclude, *their_exclude(project))
+    prefix, exclude = f"{override.project.name}_", (*link.exclude, *their_exclude(project))
     known = {*record.declined, *exclude, *(each.name for each in record.places)}
     volumes = {source for _, _, source in report.uncopied() if source.startswith(prefix)} - known
     if names := sorted({each.removeprefix(prefix) for each in volumes} - known):
-        yield _not_copied(names, f"on {own.peer}: haop follow --files")
+        yield _not_copied(names, f"on {paired.peer}: haop follow --files")
 
 
 def uncopyable(project: Project) -> list[str]:
-    """For a follower: the mounts with data that haop cannot copy, unless the user has excluded them."""
+    """Return the mounts with data that this follower cannot sync, and that the user has not excluded."""
     with tolerated("the application's mounts were not examined", HaopError, OSError):
         if (record := synced_mounts.active(project)) and (found := survey.examine(project, only_mounts=True)):
             report, exclude = running_services.of_source(project.records), (*found.exclude, *their_exclude(project))
@@ -87,7 +96,7 @@ def uncopyable(project: Project) -> list[str]:
 
 
 def of_mounts(found: Survey, record: SyncedMounts, exclude: Sequence[str], command: str) -> Iterator[Finding]:
-    """Pure."""
+    """Yield findings for mounts that are not synced, and for entries of `exclude` that name no mount. Pure."""
     missing = [each.mount.name for each in found.places if not record.includes(each.location)]
     missing = [name for name in missing if name not in record.declined and not is_excluded(name, exclude)]
     undeclared = [name for name, why in found.omitted.items() if why == Omission.UNDECLARED]
@@ -111,7 +120,10 @@ def _not_copied(names: Sequence[str], remedy: str) -> Finding:
 
 
 def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> dict[str, str]:
-    """The mounts of the source's containers that the Compose files here lack: they may be older, edited or fewer."""
+    """Return the unsynced mounts of the source's containers that this machine's Compose files lack.
+
+    The files here may be older, edited or fewer.
+    """
     report = running_services.of_source(project.records)
     return {
         location: Omission.UNDECLARED
@@ -121,14 +133,14 @@ def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> di
 
 
 def _missing_images(project: Project, found: Survey) -> list[str]:
-    lines = override_of(project)
-    assert lines
-    docker, names = Containers("", None), {Site.of(lines.project).named(each.name) for each in found.images}
+    override = override_of(project)
+    assert override
+    docker, names = Containers("", None), {Site.of(override.project).named(each.name) for each in found.images}
     return sorted(name for name in names if not docker.has_image(name))
 
 
 def their_exclude(project: Project) -> list[str]:
-    """The entries of `[follow] exclude` on the other machine."""
+    """Return the entries of `[follow] exclude` on the other machine."""
     with suppress(ValueError, LookupError, TypeError):
         table = reading.parse(stored.read(project.records, PEER_FILES)[CONFIG])[TABLE]
         return [str(each).rstrip("/") for each in table["exclude"]]

@@ -21,13 +21,16 @@ _REPEAT = "repeat the command; or stop the application yourself, then: haop prom
 
 
 class Lease:
-    """Docker's work has a thread of its own: a long grace period must not delay a fence."""
+    """Keeps the source's application stopped for as long as the follower renews its request.
+
+    Docker's work has a thread of its own: a long grace period must not delay a fence.
+    """
 
     def __init__(self, project: Project, clock: Clock = SYSTEM_CLOCK) -> None:
         self._project, self._clock = project, clock
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="application")
         self._stop: Future[None] | None = None  # None: no lease is held
-        self._tending: Future[None] | None = None
+        self._reconciling: Future[None] | None = None
         self._due_at = clock.monotonic()
         self._is_retired = False
 
@@ -35,11 +38,15 @@ class Lease:
         self._worker.shutdown(wait=False, cancel_futures=True)
 
     def begin(self) -> Mapping[str, Any]:
+        """Begin to stop the application in the background, and return the answer of `renew`."""
         self._stop = self._worker.submit(stopping.stop, self._project)
         return self.renew()
 
     def renew(self) -> Mapping[str, Any]:
-        """Raises `Refused` if the lease has ended, or the stop has failed."""
+        """Extend the lease, and answer whether the application has stopped.
+
+        Raises `Refused` if the lease has ended, or the stop has failed.
+        """
         if not self._stop:
             raise Refused("it has started its application again", hint=_REPEAT)
         is_done = self._stop.done()
@@ -49,6 +56,7 @@ class Lease:
         return {"is_stopped": is_done}
 
     def end(self) -> None:
+        """End the lease, so that a source starts its application again."""
         self._stop, self._due_at = None, self._clock.monotonic()
 
     def require_unbroken(self) -> None:
@@ -58,13 +66,16 @@ class Lease:
             raise Refused(f"another program has started {', '.join(running)} there", hint=_REPEAT)
 
     def tend(self, stage: Stage) -> None:
-        """Call it often. It does not block."""
-        if self._clock.monotonic() < self._due_at or (self._tending and not self._tending.done()):
+        """Start or retire the application as this machine's stage requires, unless a lease is held.
+
+        Call it often. It does not block.
+        """
+        if self._clock.monotonic() < self._due_at or (self._reconciling and not self._reconciling.done()):
             return
         self._stop, self._due_at = None, self._clock.monotonic() + _RETRY_SECONDS
-        self._tending = self._worker.submit(self._fit_to, stage)
+        self._reconciling = self._worker.submit(self._reconcile_application, stage)
 
-    def _fit_to(self, stage: Stage) -> None:
+    def _reconcile_application(self, stage: Stage) -> None:
         project = self._project
         with tolerated("the application's containers do not fit this machine's role", HaopError, OSError):
             if (running := locks.command(project)) and running.get("command") in {"promote", "follow"}:

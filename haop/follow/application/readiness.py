@@ -51,91 +51,105 @@ class Readiness:
 
     @property
     def fails(self) -> bool:
-        """Without the copy the operator provides the application, perhaps only at a promotion."""
+        """Whether the problems fail the drill.
+
+        Without the file sync the operator provides the application, perhaps only at a promotion.
+        """
         return self.copies_files and bool(self.problems)
 
 
 def examine(cluster: Cluster, node: str) -> Readiness | None:
-    """None if the cluster belongs to no adopted application."""
+    """Check whether the application could start on this follower; None if no application is adopted."""
     project = cluster.project
-    own, link, lines = pairing.read(project.records), link_of(project.spec), override_record.override_of(project)
-    if not (own and link and lines):
+    paired, link, override = pairing.read(project.records), link_of(project.spec), override_record.override_of(project)
+    if not (paired and link and override):
         return None
     reporting.ask_source(project)
-    problems = [*of_file_sync(project, own)] if link.files else []
+    problems = [*of_file_sync(project, paired)] if link.files else []
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
-    stack = Stack(project.spec.name, own, lines, cluster.runtime.containers(node))
-    of_stack, is_password_checked = stack.examine(verifiers)
+    stack = Stack(project.spec.name, paired, override, cluster.runtime.containers(node))
+    stack_problems, is_password_checked = stack.examine(verifiers)
     if stale := service_images.ServiceImages(project, cluster.runtime.containers(node)).stale():
-        hint = service_images.way_out(stale, own) + ("" if link.files else " --files")
-        problems.append(Problem("image", service_images.summary(stale, own), hint))
+        hint = service_images.way_out(stale, paired) + ("" if link.files else " --files")
+        problems.append(Problem("image", service_images.summary(stale, paired), hint))
     return Readiness(
         copies_files=link.files,
-        problems=(*problems, *of_stack),
+        problems=(*problems, *stack_problems),
         is_password_checked=is_password_checked,
         are_images_compared=bool(running_services.of_source(project.records)),
         uncopied=tuple(coverage.uncopyable(project)),
     )
 
 
-def of_file_sync(project: Project, own: Pairing) -> Iterator[Problem]:
+def of_file_sync(project: Project, paired: Pairing) -> Iterator[Problem]:
+    """Yield the problems of the file sync: outdated files, held deletions, and mounts that are not synced."""
     now = time.time()
-    state = sync_status.of_term(project.records, own.term) or FileSyncStatus(term=own.term, since=now)
-    report = FilesReport(state=state, container=sync_status.container_name(project.spec.name), at=now)
-    for finding in [findings.too_old(own, report)] if state.copied_at is None else findings.problems(own, report):
+    status = sync_status.of_term(project.records, paired.term) or FileSyncStatus(term=paired.term, since=now)
+    report = FilesReport(state=status, container=sync_status.container_name(project.spec.name), at=now)
+    for finding in (
+        [findings.too_old(paired, report)] if status.copied_at is None else findings.problems(paired, report)
+    ):
         yield Problem("files", finding.message, finding.hint)
-    for finding in coverage.of_follower(project, own):
+    for finding in coverage.of_follower(project, paired):
         if finding.code == coverage.NOT_COPIED:
             yield Problem("files", finding.message, finding.hint)
 
 
-def refused_logins(cluster: Cluster, node: str, lines: Override) -> list[logins.Login]:
-    """The passwords in the application's files that this node does not accept."""
+def refused_logins(cluster: Cluster, node: str, override: Override) -> list[logins.Login]:
+    """Return the passwords in the application's files that this node does not accept."""
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
-    found = logins.examine(compose_project.configuration(lines.project), lines.service, verifiers)
+    found = logins.examine(compose_project.configuration(override.project), override.service, verifiers)
     return [each for each in found if not each.is_accepted]
 
 
 class Stack:
     """The application's Compose project on the follower."""
 
-    def __init__(self, cluster: str, own: Pairing, lines: Override, containers: Containers) -> None:
-        self._cluster, self._own, self._lines, self._containers = cluster, own, lines, containers
+    def __init__(self, cluster: str, paired: Pairing, override: Override, containers: Containers) -> None:
+        self._cluster, self._pairing, self._override, self._containers = cluster, paired, override, containers
 
     def examine(self, verifiers: Mapping[str, str]) -> tuple[list[Problem], bool]:
-        """The problems, and whether a password was found to compare with the verifiers of the roles."""
+        """Return the stack's problems, and whether a password was found to compare with the roles' verifiers."""
         if missing := [*self._missing_files()]:
             return missing, False
         try:
-            config = compose_project.configuration(self._lines.project)
+            config = compose_project.configuration(self._override.project)
         except CommandFailed as error:
-            hint = f"copy a missing file from {self._own.peer}, or set a missing variable; {self._compose('config -q')}"
+            hint = (
+                f"copy a missing file from {self._pairing.peer}, or set a missing variable; "
+                f"{self._compose_hint('config -q')}"
+            )
             return [Problem("compose", f"Compose cannot read the application's files: {error.message}", hint)], False
-        problems = [*self._of_override(config), *self._images(config), *self._paths(config), *self._external(config)]
-        if self._lines.service not in config["services"]:
+        problems = [
+            *self._check_override(config),
+            *self._check_images(config),
+            *self._check_paths(config),
+            *self._check_external(config),
+        ]
+        if self._override.service not in config["services"]:
             return problems, False
-        found = logins.examine(config, self._lines.service, verifiers)
+        found = logins.examine(config, self._override.service, verifiers)
         return [*problems, *(self._refused(each) for each in found if not each.is_accepted)], bool(found)
 
     def _missing_files(self) -> Iterator[Problem]:
-        lines, project = self._lines, self._lines.project
+        override, project = self._override, self._override.project
         for file in (*project.files, *project.env_files):
-            is_created_by_haop = file == lines.file and not lines.copy
+            is_created_by_haop = file == override.file and not override.copy
             if not is_created_by_haop:
-                yield from self._path(file, "Compose")
+                yield from self._check_path(file, "Compose")
 
-    def _of_override(self, config: Mapping[str, Any]) -> Iterator[Problem]:
-        named = config["services"].get(self._lines.service, {}).get("labels", {}).get(ADOPTED_SERVICE_OF)
+    def _check_override(self, config: Mapping[str, Any]) -> Iterator[Problem]:
+        named = config["services"].get(self._override.service, {}).get("labels", {}).get(ADOPTED_SERVICE_OF)
         if named != self._cluster:
             fault = f"lead to the cluster {named}" if named else "are missing"
-            hint = f"write them again: {follow_command(self._own)} --files"
+            hint = f"write them again: {follow_command(self._pairing)} --files"
             if named:
                 hint = f"delete them from that file, and {hint}"
-            yield Problem("lines", f"haop's lines in {self._lines.file} {fault}", hint)
+            yield Problem("lines", f"haop's lines in {self._override.file} {fault}", hint)
 
-    def _images(self, config: Mapping[str, Any]) -> Iterator[Problem]:
+    def _check_images(self, config: Mapping[str, Any]) -> Iterator[Problem]:
         services = config["services"]
         images = {name: each.get("image") or f"{config['name']}-{name}" for name, each in services.items()}
         builders = {images[name]: name for name, each in services.items() if "build" in each}
@@ -143,14 +157,17 @@ class Stack:
             if self._containers.has_image(image):
                 continue
             if image in builders:
-                hint = self._compose(f"build {builders[image]}")
+                hint = self._compose_hint(f"build {builders[image]}")
             else:
                 hint = f"pull it: docker pull {quote(image)}"
-            hint = f"get the one that {self._own.peer} runs: {follow_command(self._own)} --files; or {hint}"
+            hint = f"get the one that {self._pairing.peer} runs: {follow_command(self._pairing)} --files; or {hint}"
             yield Problem("image", f"the image {image} of {name} is not on this machine", hint)
 
-    def _paths(self, config: Mapping[str, Any]) -> Iterator[Problem]:
-        """Docker would put an empty folder in place of a missing bind source."""
+    def _check_paths(self, config: Mapping[str, Any]) -> Iterator[Problem]:
+        """Yield a problem for each missing path of a bind mount, secret or config.
+
+        Docker would put an empty folder in place of a missing bind source.
+        """
         users: dict[str, str] = {}
         for name, service in config["services"].items():
             users |= {each["source"]: name for each in service.get("volumes", ()) if each["type"] == "bind"}
@@ -162,18 +179,20 @@ class Stack:
             if "bind" in options.get("o", "").split(",") and "device" in options:
                 users[options["device"]] = f"the volume {name}"
         for path, user in users.items():
-            yield from self._path(path.replace("$$", "$"), user)
+            yield from self._check_path(path.replace("$$", "$"), user)
 
-    def _path(self, path: str, user: str) -> Iterator[Problem]:
+    def _check_path(self, path: str, user: str) -> Iterator[Problem]:
         try:
-            Path(self._lines.project.folder, path).stat()
+            Path(self._override.project.folder, path).stat()
         except PermissionError:  # Docker may look into a folder that the operator may not
             return
         except OSError as error:
-            hint = f"create it, or copy it from {self._own.peer}; to let haop copy a new folder: haop follow --files"
+            hint = (
+                f"create it, or copy it from {self._pairing.peer}; to let haop copy a new folder: haop follow --files"
+            )
             yield Problem("path", f"{user} needs {path}: {error.strerror}", hint)
 
-    def _external(self, config: Mapping[str, Any]) -> Iterator[Problem]:
+    def _check_external(self, config: Mapping[str, Any]) -> Iterator[Problem]:
         for key, volume in config.get("volumes", {}).items():
             if volume.get("external") and not volumes.exists(self._containers.client, volume["name"]):
                 yield _not_created("volume", volume["name"], is_own=key == adopted_service.VOLUME)
@@ -184,14 +203,14 @@ class Stack:
     def _refused(self, login: logins.Login) -> Problem:
         message = f"the database does not accept the password that {login.service} has in {login.variable}"
         hint = (
-            f"put the password that works on {self._own.peer} into the application's files on both machines; "
+            f"put the password that works on {self._pairing.peer} into the application's files on both machines; "
             "haop status names files that were edited here"
         )
         return Problem("password", message, hint)
 
-    def _compose(self, arguments: str) -> str:
-        command = start_command.command(self._lines).removesuffix("up --detach")
-        return f"in {self._lines.project.folder}, run: {command}{arguments}"
+    def _compose_hint(self, arguments: str) -> str:
+        command = start_command.command(self._override).removesuffix("up --detach")
+        return f"in {self._override.project.folder}, run: {command}{arguments}"
 
 
 def _not_created(kind: str, name: str, *, is_own: bool) -> Problem:

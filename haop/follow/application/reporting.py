@@ -28,15 +28,17 @@ from haop.state.record import converted
 _ANSWER_SECONDS = 20.0
 
 
-def renew(project: Project, own: Pairing, docker: Containers) -> ServicesReport | None:
+def renew(project: Project, paired: Pairing, docker: Containers) -> ServicesReport | None:
     """Observe the application, and record any change. Returns the report; None without an application."""
-    if not (lines := override_of(project)):
+    if not (override := override_of(project)):
         return None
-    before = running_services.own(project.records, own.term) or ServicesReport(term=own.term)
+    before = running_services.own(project.records, paired.term) or ServicesReport(term=paired.term)
     report = before
-    if own.stage is Stage.SOURCE and not stopping.stopped_services(project):  # a hand-over needs what ran
-        report = replace(before, services=observe(docker, lines, synced_mounts.active(project), before.services or ()))
-    elif own.stage is Stage.FOLLOWER:
+    if paired.stage is Stage.SOURCE and not stopping.stopped_services(project):  # a hand-over needs what ran
+        report = replace(
+            before, services=observe(docker, override, synced_mounts.active(project), before.services or ())
+        )
+    elif paired.stage is Stage.FOLLOWER:
         report = replace(before, stale=services_of(ServiceImages(project, docker).at_risk()))
     if report != before:
         report = replace(report, at=max(time.time(), before.at + 0.001))  # the clock may be set back
@@ -45,7 +47,10 @@ def renew(project: Project, own: Pairing, docker: Containers) -> ServicesReport 
 
 
 def ask_source(project: Project) -> None:
-    """For a command on the follower: get the source's report at once, as a deployment may be only a second old."""
+    """Fetch and store the source's current report of its services, for a command on the follower.
+
+    A deployment may be only a second old.
+    """
     if (link := link_of(project.spec)) and override_of(project):
         with suppress(HaopError, OSError, ValueError):  # the last report holds; a silent source has its finding
             answer = channel.ask(project.records, link.peer, {"ask": "services"}, _ANSWER_SECONDS)
@@ -53,10 +58,13 @@ def ask_source(project: Project) -> None:
 
 
 def observe(
-    docker: Containers, lines: Override, copied: SyncedMounts | None, earlier: Sequence[RunningService]
+    docker: Containers, override: Override, synced: SyncedMounts | None, earlier: Sequence[RunningService]
 ) -> tuple[RunningService, ...]:
-    """The application's services. One without a container stays known: the machine may be lost during a deployment."""
-    site, known = Site.of(lines.project), {each.name: each for each in earlier}
+    """Return the application's services with their images.
+
+    A service without a container stays known: the machine may be lost during a deployment.
+    """
+    site, known = Site.of(override.project), {each.name: each for each in earlier}
     containers = {}
     for container in sorted(
         data_mounts.containers_of(docker, site),
@@ -64,19 +72,19 @@ def observe(
     ):
         if (
             ADOPTED_SERVICE_OF not in container["Labels"]
-            and (name := container["Labels"][data_mounts.SERVICE]) != lines.service
+            and (name := container["Labels"][data_mounts.SERVICE]) != override.service
         ):
             containers[name] = container
-    names = {**(copied.images if copied else {}), **{each.name: each.image.name for each in earlier}}
-    found = [_not_running(docker, site, service, name) for service, name in names.items() if service not in containers]
+    names = {**(synced.images if synced else {}), **{each.name: each.image.name for each in earlier}}
+    found = [_idle_service(docker, site, service, name) for service, name in names.items() if service not in containers]
     for name, container in sorted(containers.items(), key=lambda pair: (pair[1]["Created"], pair[0])):
-        if service := _of_container(docker, site, container, known.get(name)):
-            uncopied = dict(_uncopied(container, copied)) if copied and service.has_run else {}
+        if service := _service_of_container(docker, site, container, known.get(name)):
+            uncopied = dict(_unsynced_mounts(container, synced)) if synced and service.has_run else {}
             found.append(replace(service, uncopied=uncopied))
     return tuple(sorted(filter(None, found), key=lambda each: each.has_run))
 
 
-def _of_container(
+def _service_of_container(
     docker: Containers, site: Site, container: Mapping[str, Any], known: RunningService | None
 ) -> RunningService | None:
     service = container["Labels"][data_mounts.SERVICE]
@@ -84,23 +92,23 @@ def _of_container(
     name = re.sub(rf"^{re.escape(site.project)}(?=[-_]{re.escape(service)}$)", PROJECT, name)
     has_run = known and known.has_run and (known.image.id, known.image.name) == (container["ImageID"], name)
     if not other_project.runs(container):  # the next start, or `docker compose run`, takes the image of that name
-        idle = _not_running(docker, site, service, name)
+        idle = _idle_service(docker, site, service, name)
         return known if has_run and (not idle or idle.image.id == container["ImageID"]) else idle
     if known and has_run and known.image.published:  # else a push may yet give it a digest
         return known
     if image := images.find(docker, container["ImageID"]):
         return RunningService(name=service, image=replace(image, name=name))
     # With the containerd store, a build drops the image of a container that still runs.
-    return known if has_run else _not_running(docker, site, service, name)
+    return known if has_run else _idle_service(docker, site, service, name)
 
 
-def _not_running(docker: Containers, site: Site, service: str, name: str) -> RunningService | None:
+def _idle_service(docker: Containers, site: Site, service: str, name: str) -> RunningService | None:
     image = images.find(docker, site.named(name))
     return RunningService(name=service, image=replace(image, name=name), has_run=False) if image else None
 
 
-def _uncopied(container: Mapping[str, Any], copied: SyncedMounts) -> Iterator[tuple[str, str]]:
+def _unsynced_mounts(container: Mapping[str, Any], synced: SyncedMounts) -> Iterator[tuple[str, str]]:
     for mount in container["Mounts"]:
         location = mount.get("Name") or mount["Source"]
-        if mount["Type"] in {"bind", "volume"} and mount["RW"] and not copied.includes(location):
+        if mount["Type"] in {"bind", "volume"} and mount["RW"] and not synced.includes(location):
             yield mount["Destination"], "" if data_mounts.is_anonymous(location) else location

@@ -8,7 +8,7 @@ from haop.model.application_report import ServicesReport
 
 
 def own(records: Path, term: int) -> ServicesReport | None:
-    """This machine's report; None if its guard has written none in this term."""
+    """Return this machine's report; None if its guard has written none in this term."""
     found = OWN_SERVICES.read_if_intact(records)
     return found if found and found.term == term else None
 
@@ -18,7 +18,7 @@ def write_own(records: Path, report: ServicesReport) -> None:
 
 
 def of_source(records: Path) -> ServicesReport | None:
-    """The last report of the source; None if it has sent none."""
+    """Return the last report of the source; None if it has sent none."""
     return SOURCE_SERVICES.read_if_intact(records)
 
 

@@ -44,10 +44,10 @@ class SourceImage:
 
 class ServiceImages:
     def __init__(self, project: Project, docker: Containers) -> None:
-        self._project, self._docker, self._lines = project, docker, override_of(project)
+        self._project, self._docker, self._override = project, docker, override_of(project)
 
     def to_start(self) -> list[SourceImage]:
-        """The source's images, under the names by which Compose would start them here."""
+        """Return the source's images, under the names by which Compose would start them here."""
         if not (reported := self._reported()):
             return []
         services = self._declared
@@ -59,14 +59,17 @@ class ServiceImages:
         ]
 
     def stale(self, among: Iterable[SourceImage] | None = None) -> list[SourceImage]:
-        """The images that are missing or other ones; by default under the source's names and those of `to_start`."""
+        """Return the source's images that are missing or different on this machine.
+
+        Without `among`, both the source's names and the names of `to_start` are checked.
+        """
         if among is None:
             as_on_source = self._by_name((each.image.name, each) for each in self._reported())
             among = {each.name: each for each in (*as_on_source, *self.to_start())}.values()
         return [each for each in among if not images.is_same(self._docker, each.name, each.image)]
 
     def at_risk(self) -> list[SourceImage]:
-        """As `stale`, without the images that are here and only lack their name, as after a rename of the folder."""
+        """Return the stale images, except images that only lack their name here, as after a rename of the folder."""
         docker = self._docker
         return [each for each in self.stale() if docker.has_image(each.name) or not docker.has_image(each.image.id)]
 
@@ -88,22 +91,25 @@ class ServiceImages:
 
     def _reported(self) -> tuple[RunningService, ...]:
         report = running_services.of_source(self._project.records)
-        return report.services or () if report and self._lines else ()
+        return report.services or () if report and self._override else ()
 
     @cached_property
     def _declared(self) -> Mapping[str, Mapping[str, Any]]:
-        """Empty in the guard, which does not see the application's folder."""
-        if self._lines and self._project.uses_folder:
+        """The services in the Compose files; empty in the guard, which does not see the application's folder."""
+        if self._override and self._project.uses_folder:
             with suppress(HaopError, OSError, UnicodeError):  # the drill reports that, and so does a start
-                return without_override.declarations(self._lines).services
+                return without_override.declarations(self._override).services
         return {}
 
     def _by_name(self, named: Iterable[tuple[str, RunningService]]) -> list[SourceImage]:
-        """Of services that share a name, the newest container decides, as the next `docker compose up` would."""
+        """Return one image for each image name, with the services that use it.
+
+        Of services that share a name, the newest container decides, as the next `docker compose up` would.
+        """
         needed: dict[str, SourceImage] = {}
         for pattern, service in named:
-            assert self._lines
-            site = Site.of(self._lines.project)
+            assert self._override
+            site = Site.of(self._override.project)
             name, image = site.named(pattern), replace(service.image, name=site.named(service.image.name))
             name = name.removesuffix(":latest")
             others = needed[name].services if name in needed else ()
@@ -115,26 +121,33 @@ def services_of(needed: Iterable[SourceImage]) -> tuple[str, ...]:
     return tuple(sorted({service for each in needed for service in each.services}))
 
 
-def findings(stale: list[SourceImage], own: Pairing, *, copies_files: bool) -> Iterator[Finding]:
-    """For the follower. Without the copy of files the operator provides the application, so this is only a note."""
+def findings(stale: list[SourceImage], paired: Pairing, *, copies_files: bool) -> Iterator[Finding]:
+    """Yield the follower's finding about stale images.
+
+    Without the file sync the operator provides the application, so the finding is only a note.
+    """
     if stale and copies_files:
-        yield Finding(code=STALE, severity=Severity.WARNING, message=summary(stale, own), hint=way_out(stale, own))
+        yield Finding(
+            code=STALE, severity=Severity.WARNING, message=summary(stale, paired), hint=way_out(stale, paired)
+        )
     elif stale:
         yield Finding(
-            code=STALE, severity=Severity.INFO, message=f"{summary(stale, own)}; {way_out(stale, own)} --files"
+            code=STALE, severity=Severity.INFO, message=f"{summary(stale, paired)}; {way_out(stale, paired)} --files"
         )
 
 
-def summary(stale: Iterable[SourceImage], own: Pairing) -> str:
-    return f"this follower lacks the image that {own.peer} runs for {', '.join(services_of(stale))}"
+def summary(stale: Iterable[SourceImage], paired: Pairing) -> str:
+    """Return the message that names the services whose image the follower lacks."""
+    return f"this follower lacks the image that {paired.peer} runs for {', '.join(services_of(stale))}"
 
 
-def way_out(stale: Iterable[SourceImage], own: Pairing) -> str:
-    renew = f"on the follower: {follow_command(own)}"
+def way_out(stale: Iterable[SourceImage], paired: Pairing) -> str:
+    """Return the hint that says how the follower gets these images."""
+    renew = f"on the follower: {follow_command(paired)}"
     for each in stale:
         if each.names_other_version:
             return (
-                f"the Compose files here name {each.name}, but {own.peer} runs {each.image.name}: "
+                f"the Compose files here name {each.name}, but {paired.peer} runs {each.image.name}: "
                 f"make the files or their .env name the version that runs; then {renew}"
             )
         if "@" in each.name:
@@ -143,7 +156,7 @@ def way_out(stale: Iterable[SourceImage], own: Pairing) -> str:
 
 
 def _version(name: str) -> str:
-    """The tag or digest in an image's name.
+    """Return the tag or digest in an image's name.
 
     >>> [_version(each) for each in ("web", "localhost:5000/web", "web:2", "web:2@sha256:ab")]
     ['latest', 'latest', '2', 'ab']

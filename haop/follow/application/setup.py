@@ -35,26 +35,28 @@ from haop.system.progress import Progress
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncOptions:
-    """The options of the command."""
+    """The options of `haop follow` that concern the file sync."""
 
     files: bool | None
     exclude: tuple[str, ...]
     ask: Callable[[str], bool]  # if neither a flag nor an earlier choice decides
 
 
-def wanted(wish: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
-    """The source's application, if its files are to be copied. A new follower has the `link` of its source.
+def wanted(options: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
+    """Return the survey of the source's application if its files are to be synced, or else None.
+
+    A new follower has the `link` of its source.
 
     Raises:
-        Refused: they are wanted, and the source does not know them.
+        Refused: the files are wanted, and the source does not know them.
     """
-    found, is_wanted = offer.application, wish.files
+    found, is_wanted = offer.application, options.files
     if is_wanted is None:
         is_wanted = bool(link and link.files)
         if is_new and found and not is_wanted:
-            is_wanted = wish.ask("Keep a copy of the application's folder and volumes, too?")
+            is_wanted = options.ask("Keep a copy of the application's folder and volumes, too?")
     if not is_wanted:
-        if wish.exclude:
+        if options.exclude:
             raise Refused("--exclude is for the copy of the application's files", hint="add --files, or omit it")
         return None
     if not found:
@@ -67,10 +69,10 @@ def wanted(wish: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new
 
 
 def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster: str) -> CopiedFolder:
-    """The adoption as it will be once the files have arrived beside haop's folder `root`.
+    """Return the copied folder as it will be once the files have arrived beside the project folder `root`.
 
     Raises:
-        Refused: the Compose project would have the name of another one, whose volumes the copy would then fill.
+        Refused: the Compose project would have the name of another one, whose volumes the file sync would then fill.
     """
     assert original.override
     folder = str(root.parent)
@@ -91,9 +93,9 @@ def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster
     return copied_folder.expected(original, root, site.project, next(data, None), found.database_image)
 
 
-def with_node_mounts(text: str, found: Survey, copy: CopiedFolder) -> str:
-    """A `haop.toml` whose nodes mount this machine's volumes and folders, which they may share with a service."""
-    there, here = Site.of(copy.original.project), Site.of(copy.lines.project)
+def with_node_mounts(text: str, found: Survey, copied: CopiedFolder) -> str:
+    """Return a `haop.toml` whose nodes mount this machine's volumes and folders, which a service may share."""
+    there, here = Site.of(copied.original.project), Site.of(copied.lines.project)
     successors = {there.locate(each.volume or each.source): here.locate(each.source) for each in found.of_database}
     entries = []
     for entry in toml_text.parse(text).get("compose", {}).get("volumes", ()):
@@ -112,15 +114,15 @@ def examine(
     adds_mounts: bool,
     progress: Progress,
 ) -> SyncPlan:
-    """Plan the copy for the follower in `root`. Changes nothing.
+    """Plan the file sync for the follower in `root`. Changes nothing.
 
     Raises:
         Refused: Compose needs a file that is neither here nor copied.
     """
-    docker, link, found, lines = Containers("", None), link_of(spec), offer.application, adoption.override
+    docker, link, found, override = Containers("", None), link_of(spec), offer.application, adoption.override
     assert link
     assert found
-    assert lines
+    assert override
     exclude = tuple(dict.fromkeys((*found.exclude, *link.exclude)))
 
     def measure(names: Sequence[str]) -> dict[str, Size]:
@@ -128,9 +130,9 @@ def examine(
             answer = remote.ask({"ask": "measure", "names": names, "exclude": exclude}, report)
         return {name: converted(answer[name], Size) for name in names}
 
-    made = plan.make(
+    sync_plan = plan.make(
         found,
-        lines,
+        override,
         survey.limits(root, spec, adoption),
         measure,
         exclude=exclude,
@@ -138,44 +140,44 @@ def examine(
         shares_engine=helpers.is_running(docker, offer.container),
         adds_mounts=adds_mounts,
     )
-    for file in copied_folder.missing_files(lines):
-        if not made.brings(file):
-            why = made.omitted.get(mount_names.COMPOSE_FOLDER, "it is excluded, or outside the folder")
+    for file in copied_folder.missing_files(override):
+        if not sync_plan.brings(file):
+            why = sync_plan.omitted.get(mount_names.COMPOSE_FOLDER, "it is excluded, or outside the folder")
             hint = "copy it yourself, and repeat the command"
             raise Refused(f"Compose needs {file}, which haop does not copy: {why}", hint=hint)
     if not docker.has_image(node_image(spec)):
-        return made
-    return replace(made, present=sizes.measure(made.record, exclude, node_image(spec)))
+        return sync_plan
+    return replace(sync_plan, present=sizes.measure(sync_plan.record, exclude, node_image(spec)))
 
 
-def first_sync(cluster: Cluster, chosen: SyncPlan, progress: Progress) -> None:
-    """Record the places, wait for their files, and check that Compose uses them. The machines must be paired."""
+def first_sync(cluster: Cluster, sync_plan: SyncPlan, progress: Progress) -> None:
+    """Record the mounts, wait for their files, and check that Compose uses them. The machines must be paired."""
     project = cluster.project
     adoption = AdoptionRecord.read(project.root)
     assert adoption
     assert adoption.override
-    private_parents.create(chosen.survey, chosen.record, node_image(project.spec))
-    SYNCED_MOUNTS.write(project, chosen.record)
+    private_parents.create(sync_plan.survey, sync_plan.record, node_image(project.spec))
+    SYNCED_MOUNTS.write(project, sync_plan.record)
     containers.sync_now(cluster, progress)
     if missing := copied_folder.missing_files(adoption.override):
         hint = "if it is a symbolic link, provide the file that it leads to; then: haop follow"
         raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
-    if not override_file.is_written(adoption.override):  # a checkout may have removed them on the source
+    if not override_file.is_written(adoption.override):  # a checkout may have removed it on the source
         override_file.write(adoption.override)
-    plan.verify(chosen, adoption.override, survey.limits(project.root, project.spec, adoption))
+    plan.verify(sync_plan, adoption.override, survey.limits(project.root, project.spec, adoption))
 
 
-def renew_images(project: Project, operator: Operator, chosen: SyncPlan | None = None) -> None:
+def renew_images(project: Project, operator: Operator, sync_plan: SyncPlan | None = None) -> None:
     """Get the images that the source runs; with a plan, also those of its other services. A failure is a warning."""
-    own, lines = pairing.read(project.records), override_of(project)
-    if not (own and lines):
+    paired, override = pairing.read(project.records), override_of(project)
+    if not (paired and override):
         return
     reporting.ask_source(project)
     present = ServiceImages(project, Containers("", None))
-    for image, why in present.renew(present.stale(), own.url, operator).items():
-        operator.warn(f"{summary([image], own)}: {why}", way_out([image], own))
+    for image, why in present.renew(present.stale(), paired.url, operator).items():
+        operator.warn(f"{summary([image], paired)}: {why}", way_out([image], paired))
     settled = {each.name for each in present.to_start()}
-    if chosen and own.url:
-        for each in chosen.survey.images:
-            if Site.of(lines.project).named(each.name).removesuffix(":latest") not in settled:
-                image_transfer.provide_for_idle_service(Remote.parse(own.url), each, lines.project, operator)
+    if sync_plan and paired.url:
+        for each in sync_plan.survey.images:
+            if Site.of(override.project).named(each.name).removesuffix(":latest") not in settled:
+                image_transfer.provide_for_idle_service(Remote.parse(paired.url), each, override.project, operator)

@@ -17,7 +17,10 @@ from haop.state.core.pairing import Pairing
 
 
 def unsettled(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:
-    """The images that a promotion may still replace. Its repeat must not undo a later deployment on this machine."""
+    """Return the images that a promotion may still replace.
+
+    A repeated promotion must not undo a later deployment on this machine.
+    """
     if not (earlier := _read(project)):
         return [*needed]
     docker, wrong = Containers("", None), {(each.image, each.fingerprint) for each in earlier.services.values()}
@@ -38,14 +41,15 @@ def record(project: Project, needed: Sequence[SourceImage], rebuilt: Container[S
         _write(project, found)
 
 
-def findings(project: Project, own: Pairing, docker: Containers) -> Iterator[Finding]:
+def findings(project: Project, paired: Pairing, docker: Containers) -> Iterator[Finding]:
+    """Yield a finding if services still have the stale image with which the promotion left them."""
     if stale := _remaining(project, docker):
         names = (name + " (built here from the copied files)" * each.is_rebuilt for name, each in stale.items())
         wanted = ", ".join(sorted({each.wanted for each in stale.values()}))
         yield Finding(
             code="application-stale",
             severity=Severity.WARNING,
-            message=f"services have another image than {own.peer} ran, and may not fit the data: {', '.join(names)}",
+            message=f"services have another image than {paired.peer} ran, and may not fit the data: {', '.join(names)}",
             hint=f"deploy {wanted} here; or, once its registry or that machine answers: "
             "haop promote --start-application; or, if the application works: haop acknowledge",
         )
@@ -71,22 +75,24 @@ def _remaining(project: Project, docker: Containers) -> dict[str, StaleService]:
 
 
 def _read(project: Project) -> StaleServices | None:
-    """The record of the promotion that has made this machine the source."""
+    """Return the stale services recorded by the promotion that has made this machine the source."""
     found = STALE_SERVICES.read_if_intact(project)
-    own = pairing.read(project.records) if found else None
-    return found if found and own and found.term == own.term else None
+    paired = pairing.read(project.records) if found else None
+    return found if found and paired and found.term == paired.term else None
 
 
 def _write(project: Project, services: Mapping[str, StaleService]) -> None:
-    own = pairing.read(project.records)
-    assert own
-    STALE_SERVICES.write(project, StaleServices(own.term, services))
+    paired = pairing.read(project.records)
+    assert paired
+    STALE_SERVICES.write(project, StaleServices(paired.term, services))
 
 
 def _fingerprint(project: Project, docker: Containers, service: str, name: str) -> str | None:
-    """Of the image that a service runs, or else of the image with which it would start."""
-    lines = override_of(project)
-    containers = filter(other_project.runs, data_mounts.containers_of(docker, Site.of(lines.project))) if lines else ()
+    """Return the fingerprint of the image that a service runs, or else of the image with which it would start."""
+    override = override_of(project)
+    containers = (
+        filter(other_project.runs, data_mounts.containers_of(docker, Site.of(override.project))) if override else ()
+    )
     image = images.find(
         docker, *(each["ImageID"] for each in containers if each["Labels"][data_mounts.SERVICE] == service), name
     )

@@ -29,18 +29,19 @@ class Application:
         return ServiceImages(self._project, Containers("", None))
 
     def get_images(self, url: str | None, progress: Progress) -> dict[SourceImage, str]:
-        """Before the promotion: get the source's images. Returns the failures that concern the start, with reasons."""
+        """Get the source's images before the promotion, and return the reason for each needed image that failed."""
         failures, needed = self._images.renew(self._images.stale(), url, progress), self._images.to_start()
         for image in failures.keys() - needed:
             _LOG.warning("the source's image %s is not here: %s", image.name, failures[image])
         return {image: why for image, why in failures.items() if image in needed}
 
     def record_stale(self) -> None:
-        """After a promotion that does not start the application: record the services with a stale image."""
+        """Record the services with a stale image, after a promotion that does not start the application."""
         with tolerated("the application's images were not examined", HaopError, OSError):
             stale_services.record(self._project, stale_services.unsettled(self._project, self._images.to_start()), ())
 
     def create(self, progress: Progress) -> None:
+        """Create the application's containers without starting them."""
         with progress.step("get the application's images; create its containers"):
             self.services.create(keeps_images=bool(self._images.to_start()))
 
@@ -51,7 +52,7 @@ class Application:
 
     @contextmanager
     def _with_images(self, url: str | None, progress: Progress) -> Iterator[None]:
-        """After the promotion: get the source's images if possible, and after the block record each stale service."""
+        """Get the source's images after the promotion if possible, and record each stale service after the block."""
         needed, rebuilt = [], []
         with tolerated("the application's images were not renewed", HaopError, OSError):
             needed = stale_services.unsettled(self._project, self._images.to_start())
