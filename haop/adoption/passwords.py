@@ -128,8 +128,9 @@ def set_new(cluster: Cluster) -> None:
         if due := {role: each for role, each in new.items() if each in held}:
             with sessions.on_primary(cluster) as connection:
                 _set_passwords(cluster, connection, due)
-            others = {role: each for role, each in cluster.accounts.held_passwords.items() if role not in due}
-            _store_if_changed(cluster, HELD_PASSWORDS, others)
+            HELD_PASSWORDS.update(
+                cluster.project, lambda known: known and {role: each for role, each in known.items() if role not in due}
+            )
 
 
 def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mapping[str, Sequence[str]]) -> None:
@@ -169,7 +170,8 @@ def _set_passwords(cluster: Cluster, connection: BoundedConnection, passwords: M
     if changed := roles.ensure_passwords(connection, passwords):
         record(cluster.project, "change passwords", ", ".join(changed))
     agreed = {role: each for role, each in _env_passwords(cluster).items() if passwords.get(role) == each}
-    _store_if_changed(cluster, AGREED_PASSWORDS, _recorded(cluster, AGREED_PASSWORDS) | agreed)
+    if agreed:
+        AGREED_PASSWORDS.update(cluster.project, lambda known: (known or {}) | agreed)
     return changed
 
 
@@ -179,7 +181,7 @@ def _recorded(cluster: Cluster, stored: Record[dict[str, str]]) -> dict[str, str
 
 def _store_if_changed(cluster: Cluster, stored: Record[dict[str, str]], passwords: Mapping[str, str]) -> None:
     if passwords != _recorded(cluster, stored):
-        stored.write(cluster.project, dict(passwords))
+        stored.update(cluster.project, lambda _: dict(passwords))
 
 
 def add_own_superuser(cluster: Cluster, adoption: AdoptionRecord) -> Cluster:

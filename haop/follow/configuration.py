@@ -29,7 +29,8 @@ def note_agreement(project: Project) -> None:
     """
     base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if theirs and base != theirs and not _changes(project, base, theirs):
-        stored.write(project.records, BASE_FILES, theirs)
+        # A command may have stored newer files meanwhile.
+        BASE_FILES.update(project, lambda present: theirs if (present or {}) == base else present)
 
 
 def _changes(project: Project, base: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:

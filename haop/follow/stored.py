@@ -20,7 +20,7 @@ def read(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:
 
 def write(records: Path, record: Record[dict[str, str]], files: Mapping[str, str]) -> None:
     if files != read(records, record):
-        record.write(records, dict(files))
+        record.update(records, lambda _: dict(files))
 
 
 def variables(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:

@@ -12,7 +12,7 @@ import fcntl
 import json
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import KW_ONLY, asdict, dataclass, replace
 from enum import Enum, auto
@@ -191,6 +191,14 @@ class Record(Entry, Generic[T]):
             if self.durable and self.is_mirrored:
                 mirror.copy_or_warn(path)
 
+    def update(self, where: Where, change: Callable[[T | None], T | None]) -> None:
+        """Replace the stored value by `change(value)`, without losing a concurrent update. Must not be nested."""
+        self._make_folder(self.path(where))
+        with self.locked(where):
+            before = self.read(where)
+            if (after := change(before)) != before:
+                self.write(where, after)
+
     def reserve(self, where: Where) -> None:
         """Reserve disk space for the first write. Raises `OSError` if the disk is full already."""
         state_file.reserve(self.path(where), mode=self._mode)
@@ -233,8 +241,7 @@ class Record(Entry, Generic[T]):
         return 0o600 if self.secret else 0o644
 
     def _make_folder(self, path: Path) -> None:
-        if self.secret and "/" in self.name:
-            state_file.make_folder(path.parent, mode=0o700)
+        state_file.make_folder(path.parent, mode=0o700 if self.secret and "/" in self.name else 0o755)
 
 
 def converted(document: object, kind: type[T]) -> T:

@@ -1,6 +1,5 @@
 """Which password the application's role has after a promotion and a later `haop up`; and the wait at boot."""
 
-import json
 from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -63,7 +62,7 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
     if held:
         (tmp_path / "secrets").mkdir()
         HELD_PASSWORDS.write(tmp_path, {"shop": held})
-        (tmp_path / AGREED_PASSWORDS).write_text(json.dumps({"shop": env[0]}))
+        AGREED_PASSWORDS.write(tmp_path, {"shop": env[0]})
     cluster = passwords.reconcile(adopted(tmp_path, env[-1]), None)
     for may_set in (True, False, True):
         of_application.reconcile(cluster, may_set=may_set)

@@ -16,6 +16,7 @@ import pytest
 
 import haop
 from haop.state import declarations, directory, mirror
+from haop.state.core.passwords import HELD_PASSWORDS
 from haop.state.record import Damaged, Deleted, Location, Record
 from tests.state import undeclared
 
@@ -138,6 +139,16 @@ def test_record_outlasts_its_state_directory_and_returns_into_the_next_one(proje
     (project.records / "applied").mkdir(parents=True)
     directory.gather(project.dot_haop, project.records)
     assert record.read(project) == value
+
+
+def test_concurrent_updates_lose_no_change(project):
+    def add(role):
+        HELD_PASSWORDS.update(project, lambda known: {**(known or {}), role: "password"})
+
+    roles = [f"role{number}" for number in range(60)]
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(add, roles))
+    assert HELD_PASSWORDS.read(project).keys() == {*roles}
 
 
 def test_deletion_of_the_data_removes_what_the_next_cluster_would_take_for_its_own(project):
