@@ -49,7 +49,7 @@ def entries(spec: ClusterSpec) -> dict[str, list[str]]:
 def is_for_hosts(text: str) -> bool:
     """Return whether the override leads to a cluster over several hosts, whose network the service does not join."""
     try:
-        yaml = YamlText(text)
+        yaml = YamlText(_missing_parent(text) + text)
         document = _adopted_service(yaml)[0]
     except YamlError:  # a typing error must not let `haop adopt --undo` return to the data from before a move
         return _UNUSED_NETWORKS in text or legacy_override.has_commented_networks(text)
@@ -61,7 +61,7 @@ def port(text: str) -> int:
     if _PORT not in text:  # spares `haop status` the import of the parser
         return _DEFAULT_PORT
     try:
-        yaml = YamlText(text)
+        yaml = YamlText(_missing_parent(text) + text)
         return int(yaml_compose.read_entry(yaml, (*_adopted_service(yaml), "environment"), _PORT))
     except (YamlError, ValueError):
         return _DEFAULT_PORT
@@ -153,14 +153,21 @@ def _edited(text: str, edit: Callable[[YamlText, KeyPath], None]) -> str:
     if not text:
         return text
     try:
-        yaml = YamlText(text)
+        yaml = YamlText(_missing_parent(text) + text)
         edit(yaml, _adopted_service(yaml))
     except YamlError as error:
         raise Refused(
             f"cannot update the override that begins with '{BEGIN}' in your Compose file: {error}",
             hint="correct the override, or take back your last edit of it; then repeat the command",
         ) from error
-    return yaml.text
+    return yaml.text.removeprefix(_missing_parent(text))
+
+
+def _missing_parent(text: str) -> str:
+    """Return the line `services:` if the user has moved the override below that key of their own file, else ""."""
+    first = next((line for line in text.splitlines(keepends=True) if line.strip()[:1] not in {"", "#"}), "")
+    is_nested = first.startswith(" ") and "services:" not in text
+    return f"services:{first[len(first.rstrip()) :]}" if is_nested else ""
 
 
 def _adopted_service(yaml: YamlText) -> KeyPath:

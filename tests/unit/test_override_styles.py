@@ -192,6 +192,14 @@ def test_the_folder_is_read_as_a_parser_reads_it(value):
     assert folder_in(text) == load(text)["db"]["x-haop-folder"] == "a, ñ"
 
 
+def test_an_override_that_was_moved_below_the_users_own_key_services_is_edited():
+    whole = rendered()
+    nested = whole.replace("services:\n", "")
+    for name, edit in EDITS.items():
+        whole, nested = edit(whole), edit(nested)
+        assert nested == whole.replace("services:\n", "") != whole, name
+
+
 def test_the_usual_port_is_known_without_importing_the_parser():
     script = "import sys; from haop.application.override_text import port; print(port(''), 'yaml' in sys.modules)"
     assert run((sys.executable, "-c", script)).stdout.split() == ["5432", "False"]
