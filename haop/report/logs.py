@@ -17,7 +17,8 @@ from haop.report.redaction import HIDDEN, Redactor
 _SERVER_CODES = ("08", "25006", "28", "3D", "40", "53", "55", "57", "58", "F0", "XX001", "XX002")
 # A message is English if haop or Patroni wrote it, or if it has a plainly English word before any colon or value.
 _ENGLISH = re.compile(
-    r'(haop|patroni|autovacuum): |[\w ,.()/-]*?("[\w./:-]*"[\w ,.()/-]*?)?(?<![^ ])'
+    r"(haop|patroni|autovacuum|SSL error): |SQL statement |[\w '-]+n't |"
+    r'[\w ,.()/-]*?("[\w./:-]*"[\w ,.()/-]*?)?(?<![^ ])'
     r"(not|cannot|is|are|the|of|at|for|from|with|while|too|invalid|complete|line|[a-z]{3,}ed"
     r"|has|can|must|may|only|already|because|contains|requires|exists|found|missing|mismatch|library|history|failure"
     r"|stopping|starting|listening|writing|removing|skipping|terminating|canceling|invalidating)(?![^ :,])",

@@ -127,6 +127,12 @@ def test_a_log_entry_keeps_only_what_is_about_the_server(lines, of_node, kept):
         (["00000 LOG:  Parameter »a.b« auf »the.window« gesetzt"], "Parameter [hidden]"),
         (['00000 LOGG:  parameter "a.b" ändrad till "the.window"'], "parameter [hidden]"),
         (["00000 LOG:  文: CALL window(4111)"], "[hidden]"),
+        (
+            ["53100 ERROR:  disk is full", '53100 CONTEXT:  SQL statement "CALL window()"'],
+            "full\n    CONTEXT: [hidden]",
+        ),
+        (["08P01 LOG:  SSL error: certificate verify failed"], "verify failed"),
+        (["XX002 ERROR:  left-link doesn't match: block 1 links to 2"], "links to 2"),
         (["XX001 FATAL:  invalid page", "XX001 CONTEXT:  WAL redo at 0/1 for Heap"], "page\n    CONTEXT: [hidden]"),
     ],
 )
