@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.application.records import STOPPED_APPLICATION
+from haop.application.records import STOPPED_APPLICATION, Stopped
 from haop.backup.config import Archive
 from haop.features import sidecar_kinds
 from haop.follow.application.copied_folder import CopiedFolder
@@ -20,7 +20,7 @@ from haop.model.service import Endpoint
 from haop.operations import sizing
 from haop.operations.init import free_ports
 from haop.peer.settings import TABLE
-from haop.project import CONFIG, ENV, STACK, applied, env_file, identity, toml_text
+from haop.project import CONFIG, ENV, STACK, applied, env_file, identity, records_of, toml_text
 from haop.state.core import pairing
 from haop.state.core.pairing import Pairing
 from haop.state.record import DOT_HAOP
@@ -76,14 +76,14 @@ def write(offer: Offer, site: FollowerSite, text: str, paired: Pairing) -> None:
     The pairing's record comes before `haop.toml`, so that the folder is never taken for a new cluster.
     """
     root = site.root
+    stopped = STOPPED_APPLICATION.read_if_intact(records_of(root))  # the containers outlast a deleted cluster
     identity.release(root)
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
     for name in (CONFIG, ENV):
         (root / name).unlink(missing_ok=True)
-    stopped = STOPPED_APPLICATION.read_if_intact(root / DOT_HAOP)  # the containers outlast a deleted cluster
     for name in (STACK, DOT_HAOP):  # copies of what haop has generated on the other machine
         shutil.rmtree(root / name, ignore_errors=True)
-    STOPPED_APPLICATION.write(root / DOT_HAOP, stopped)
+    STOPPED_APPLICATION.write(root / DOT_HAOP, stopped and Stopped(policies=stopped.policies))
     files = {name: text.encode(errors="surrogateescape") for name, text in offer.files.items()}
     for name, content in originals.items():
         if content != files[name]:

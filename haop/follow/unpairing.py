@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 
+from haop.application.records import STOPPED_APPLICATION
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
@@ -84,6 +85,11 @@ def after_deletion(project: Project) -> None:
             _LOG.warning(
                 "%s was not reached, and may keep WAL for this follower; there: haop follow --stop", paired.peer
             )
+    if (stopped := STOPPED_APPLICATION.read_if_intact(project)) and stopped.policies:
+        _LOG.warning(
+            "since the hand-over the application does not start at boot on this machine; "
+            "if you use it here without haop: docker compose up --detach --force-recreate"
+        )
     _forget(project)
 
 

@@ -13,7 +13,7 @@ from haop.application.records import STOPPED_APPLICATION
 from haop.docker import other_project
 from haop.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
-from haop.follow import promotion_plan
+from haop.follow import promotion_plan, unpairing
 from haop.follow.application import lease
 from haop.follow.feature import FEATURE
 from haop.follow.promotion_plan import Plan, Way
@@ -101,7 +101,9 @@ def test_dependants_stop_first_and_start_last(project, docker):
     assert (docker.containers(), STOPPED_APPLICATION.read(project)) == (STACK, None)
 
 
-def test_restart_policies_outlast_the_state_directory_and_return_with_the_next_up(project, docker, tmp_path_factory):
+def test_restart_policies_outlast_the_state_directory_and_return_with_the_next_up(
+    project, docker, tmp_path_factory, monkeypatch, caplog
+):
     def policies_after_up():
         FEATURE.after_up(SimpleNamespace(project=project), NO_PROGRESS)
         return [each.restart for each in docker.containers()]
@@ -113,7 +115,9 @@ def test_restart_policies_outlast_the_state_directory_and_return_with_the_next_u
     directory.delete(project.records, dot_haop := tmp_path_factory.mktemp("dot_haop"))
     project.records = dot_haop
     declarations.delete(dot_haop, Deleted.WITH_DATA)
-    declarations.delete(dot_haop, Deleted.WITH_PAIRING)
+    monkeypatch.setattr(unpairing, "_forget", lambda _: declarations.delete(dot_haop, Deleted.WITH_PAIRING))
+    unpairing.after_deletion(project)
+    assert "does not start at boot" in caplog.text
     assert policies_after_up() == [each.restart for each in STACK]
     assert (stopping.running_services(project), STOPPED_APPLICATION.exists(project)) == ([], False)
 
