@@ -21,7 +21,7 @@ Do not edit these files, and delete one only if a message of haop asks for that.
 
 Only its owner can read a file that is marked *secret*. A *volatile* file is not flushed to the disk, so a power cut can
 lose its last change. A name that ends in `.new` is the temporary file of a write, or reserves disk space for the next
-write."""
+write. `haop adopt --undo` leaves the empty file `CLUSTER_ID.undone` in place of the state directory."""
 SECTIONS = {
     Location.PROJECT: "## In `.haop/`\n\nThese files are lost with the project folder.",
     Location.RECORDS: (

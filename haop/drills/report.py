@@ -22,6 +22,7 @@ from haop.drills.stage import Stage
 from haop.drills.workload import AuditDetails, DrillOptions, Route
 from haop.model.config.drills import Objectives
 from haop.model.server import Server, version
+from haop.state import mirror
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -351,6 +352,7 @@ def _promoter(run: Run) -> Promoter:
 def store(path: Path, report: Report) -> None:
     """Write the report atomically."""
     state_file.replace(path, json.dumps(report.document(), indent=2) + "\n")
+    mirror.copy_or_warn(path)
 
 
 def _events(run: Run, measured: Measurement) -> tuple[Event, ...]:

@@ -24,6 +24,7 @@ from haop.monitoring.delivery import Recipient
 from haop.monitoring.messages import Message
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
+from haop.state import mirror
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
@@ -191,6 +192,7 @@ class Notifier:
         if text != self._stored:
             with suppress(OSError):
                 state_file.replace(self._file, text, mode=0o600)
+                mirror.copy_or_warn(self._file)
                 self._stored = text
 
 

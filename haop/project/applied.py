@@ -29,6 +29,7 @@ from haop.state.core.configuration import (
 from haop.state.record import DOT_HAOP, Deleted
 from haop.system import package, state_file
 from haop.system.files import sync_folder
+from haop.system.tolerance import tolerated
 
 Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
 
@@ -197,4 +198,5 @@ def delete(project: Project) -> None:
     project_folder.remember(project, None)
     if project.records != project.dot_haop:
         directory.delete(project.records, project.dot_haop)
-    declarations.delete(project.dot_haop, Deleted.WITH_CONFIGURATION)
+    with tolerated("parts of the applied configuration are left", OSError):
+        declarations.delete(project.dot_haop, Deleted.WITH_CONFIGURATION)

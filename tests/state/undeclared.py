@@ -16,7 +16,7 @@ def among(names, *, in_state_directory):
     spares = {
         str(Path(each.name).with_suffix(".new")) for each in entries if isinstance(each, Record) and each.reserved
     }
-    written = {re.sub(r"\.([^/]+)\.\d+\.new$", r"\1", name) for name in names}  # a guard may be writing
+    written = {re.sub(r"(?<![^/])\.([^/]+?)(\.\d+)?\.new$", r"\1", name) for name in names}  # writes in progress
     return sorted(name for name in written - spares if not (is_file(name) or is_tree(str(Path(name).parent))))
 
 

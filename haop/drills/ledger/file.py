@@ -11,6 +11,7 @@ from typing import Any
 
 from haop.drills.ledger.records import ClusterEvent, Ledger, Lists, Log, Outcome, Page, Source, WriteTarget
 from haop.errors import HaopError
+from haop.state import mirror
 from haop.system import state_file
 
 SCHEMA = "haop.drill.ledger/2"
@@ -40,6 +41,7 @@ def store(path: Path, ledger: Ledger) -> None:
         for line in _encode(ledger):
             file.write(json.dumps(line, separators=(",", ":")).encode() + b"\n")
     state_file.replace(path, packed.getvalue(), mode=0o600)  # contains the bodies of failed pages
+    mirror.copy_or_warn(path)
 
 
 def load(path: Path) -> Ledger:
