@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from haop import catalogue
-from haop.adoption.service_keys import KEYS, Fate
+from haop.adoption.service_keys import KEYS, KeyHandling
 from haop.catalogue.explanations import ADOPTION_PAGE, note_text
 
 PAGE = Path(__file__).with_name(ADOPTION_PAGE)
@@ -58,15 +58,15 @@ def page() -> str:
     lines = [HEAD]
     for only, introduction in REFUSALS.items():
         lines += [f"\n{introduction}\n\n| code | the database | do |\n|---|---|---|"]
-        refusals = (each for each in catalogue.remarks("refusals") if each.only == only)
+        refusals = (each for each in catalogue.adoption_remarks("refusals") if each.only == only)
         lines += [row(f"`{each.code}`", each.meaning, each.remedy) for each in refusals]
     lines += ["\n## Notes in the plan"]
     for brief, introduction in NOTES.items():
         lines += [f"\n{introduction}\n\n| code | means |\n|---|---|"]
-        notes = (each for each in catalogue.remarks("notes") if bool(each.brief) is brief)
+        notes = (each for each in catalogue.adoption_remarks("notes") if bool(each.brief) is brief)
         lines += [row(f"`{each.code}`", note_text(each)) for each in notes]
     lines += ["\n## Keys of the service\n\n| what becomes of it | keys of Compose |\n|---|---|"]
-    for fate, text in zip(Fate, FATES, strict=True):
+    for fate, text in zip(KeyHandling, FATES, strict=True):
         lines += [row(text, ", ".join(f"`{key}`" for key in KEYS if KEYS[key] is fate))]
     return "\n".join([*lines, f"\n{VARIABLES}\n"])
 

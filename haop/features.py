@@ -36,7 +36,7 @@ FEATURES = [
 ]
 
 
-def modules(name: str) -> list[ModuleType]:
+def feature_modules(name: str) -> list[ModuleType]:
     """Import and return the submodule `name` of each feature that has one."""
     return [module for feature in FEATURES if (module := _module(f"{feature}.{name}"))]
 
@@ -48,7 +48,7 @@ def _module(name: str) -> ModuleType | None:
 
 def sidecar_kinds() -> list[type[Sidecar]]:
     """Return all kinds of sidecars, whether `haop.toml` enables them or not."""
-    return [kind for module in modules("config") for kind in module.SIDECARS]
+    return [kind for module in feature_modules("config") for kind in module.SIDECARS]
 
 
 def sidecar_names() -> frozenset[str]:

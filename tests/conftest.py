@@ -67,7 +67,9 @@ def _normal_priority() -> Iterator[None]:
     A Docker engine with that priority starts no container on a kernel with real-time group scheduling.
     """
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(priority, "raised", lambda: nullcontext((priority.Priority(), priority.SchedulingDelay())))
+        patch.setattr(
+            priority, "raise_priority", lambda: nullcontext((priority.Priority(), priority.SchedulingDelay()))
+        )
         yield
 
 

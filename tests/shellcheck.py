@@ -19,7 +19,7 @@ from haop.monitoring.config import Monitoring
 from haop.operations.init import InitOptions, initialise
 from haop.pooler.config import Pooler
 from haop.project import Project, load, rendering
-from haop.system.files import shipped, sources
+from haop.system.files import shipped, template_sources
 from haop.web.config import Redis
 from tests import checkout
 
@@ -83,7 +83,7 @@ def rendered(folder: Path) -> list[Path]:
 def unrendered(names: Collection[str]) -> set[str]:
     """The templates of scripts that are neither among these scripts nor included by one of them."""
     found = (path for name in names for path in TEMPLATES.rglob(f"{name}.j2"))
-    seen = sources(*(str(path.relative_to(TEMPLATES)) for path in found))
+    seen = template_sources(*(str(path.relative_to(TEMPLATES)) for path in found))
     return {str(path.relative_to(TEMPLATES)) for path in TEMPLATES.rglob("*.sh*") if path not in seen}
 
 

@@ -23,10 +23,10 @@ from haop.engines.streaming.engine import StreamingEngine
 from haop.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import CommandFailed, DeadlineExceeded
 from haop.guard import process
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.health import Health
-from haop.model.promotion import Accept
+from haop.model.promotion import AcceptedLoss
 from haop.operations import status
 from haop.operations.init import InitOptions, initialise
 from haop.operations.up import up
@@ -346,7 +346,7 @@ def run_shell_on_node(cluster: Cluster, node: str, script: str) -> str:
         "--user",
         "postgres",
         "--env",
-        f"PGDATA={layout(spec.postgres).data}",
+        f"PGDATA={image_layout(spec.postgres).data}",
         "--entrypoint",
         "sh",
         f"postgres:{spec.postgres}",
@@ -466,7 +466,7 @@ def streaming(cluster: Cluster) -> StreamingEngine:
 
 def promote_without_salvage(cluster: Cluster) -> Promotion:
     """Fail over, and leave the WAL that only the dead primary has on its disk, and acknowledge that loss."""
-    policy = PromotionPolicy(salvage=False, accept=Accept.LOSS)
+    policy = PromotionPolicy(salvage=False, accept=AcceptedLoss.LOSS)
     done = Failover(streaming(cluster), None, policy).run(NO_PROGRESS, ignore_event)
     OPEN_LOSSES.remove(cluster.project)
     return done

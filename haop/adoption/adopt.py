@@ -13,9 +13,19 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.adoption import accounts, dump, findings, override_setup, placeholder_volume, plan, problems, proof, undo
+from haop.adoption import (
+    accounts,
+    dump,
+    findings,
+    override_setup,
+    placeholder_volume,
+    plan,
+    problems,
+    undo,
+    verification,
+)
 from haop.adoption.container import OldContainerClient, connect_client
-from haop.adoption.facts import Adoption
+from haop.adoption.facts import AdoptionPlan
 from haop.adoption.outage import AdoptionOutage
 from haop.application import adoption_record, compose_project, override_file, override_refresh
 from haop.application.adoption_record import AdoptionRecord
@@ -32,7 +42,7 @@ from haop.operations.apply import apply
 from haop.operations.init import write_project
 from haop.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
 from haop.project.audit import audited
-from haop.project.placement import NotPlaced
+from haop.project.placement import PlacementFailed
 from haop.runtimes.compose.preflight import PullFailed, check_settings
 from haop.state.core import replacement
 from haop.state.record import DOT_HAOP
@@ -47,7 +57,7 @@ _OUTAGES = {"no-primary", "application-refused", "endpoint-refused", "service-re
 
 
 def execute(
-    folder: Path, adoption: Adoption | AdoptionRecord, progress: Progress, passwords: Sequence[str] = ()
+    folder: Path, adoption: AdoptionPlan | AdoptionRecord, progress: Progress, passwords: Sequence[str] = ()
 ) -> status.Assessment:
     """Adopt the database and start the cluster; steps that an interrupted call has completed are skipped.
 
@@ -61,15 +71,15 @@ def execute(
         Refused: the rehearsal failed; nothing is left of the project.
         HaopError: a step failed, and the same command resumes from there; or the adoption was undone.
     """
-    record = _create_project(folder, adoption) if isinstance(adoption, Adoption) else adoption
+    record = _create_project(folder, adoption) if isinstance(adoption, AdoptionPlan) else adoption
     if record.released:
         raise Refused("haop adopt --undo was interrupted", hint=Hint("complete it: haop adopt --undo", "adopt"))
     cluster = Cluster.of(load(folder))
-    migration.run(cluster.project)
+    migration.migrate_if_needed(cluster.project)
     try:
         try:
             return _execute(placement.for_up(cluster, progress), record, progress, passwords)
-        except NotPlaced as error:
+        except PlacementFailed as error:
             return _execute(placement.store(cluster, error.instead), record, progress, passwords)
     except _RehearsalFailed as error:
         _abandon(cluster, record)
@@ -92,7 +102,7 @@ def _execute(
 ) -> status.Assessment:
     project, folder = cluster.project, cluster.project.root
     with (
-        locks.held(project, "adopt"),
+        locks.hold_project(project, "adopt"),
         guard_hold.hold_until_primary(project),
         _resumable(folder, record),
         connect_client() as docker,
@@ -101,13 +111,15 @@ def _execute(
             with ExitStack() as watch, audited(project, "adopt", node="db1") as outcome:
                 outage = AdoptionOutage(cluster, docker, progress)
                 if not record.moved:
-                    watch.enter_context(outage.ended_on_error(proof.Failed, _RehearsalFailed, NotPlaced))
+                    watch.enter_context(
+                        outage.ended_on_error(verification.VerificationFailed, _RehearsalFailed, PlacementFailed)
+                    )
                 outcome.detail = f"{record.container}, volume {record.taken.volume}"
                 is_resumed = record.moved and not record.done
                 # `_take_over` applies the cluster. Then only the record changes, and the one in the state
                 # directory decides.
                 is_staged = not (record.moved or project.placement.no_home)
-                with closing(proof.ClientContainer(cluster, record)) as client:
+                with closing(verification.ClientContainer(cluster, record)) as client:
                     record = _take_over(
                         cluster, record, docker, progress, passwords, client=client, before_switch=outage.switch
                     )
@@ -120,7 +132,7 @@ def _execute(
                     _verify_resumed(cluster, record, progress)
                 elif record.dump and not record.done:
                     record = replace(record, dump=replace(record.dump, counters=row_counters.identity(cluster)))
-        except proof.Failed as error:
+        except verification.VerificationFailed as error:
             raise _undo_after_failure(cluster, progress, error) from error
         record = record.save(folder, done=True)
         if record.override and not record.is_marked:
@@ -143,17 +155,17 @@ def _take_over(
     progress: Progress,
     passwords: Sequence[str],
     *,
-    client: proof.ClientContainer,
+    client: verification.ClientContainer,
     before_switch: Callable[[], None],
 ) -> AdoptionRecord:
     """Run the remaining steps until the application works with db1, and return the updated record.
 
     Raises:
-        proof.Failed: the application does not work, and the adoption can be undone without a loss.
+        proof.VerificationFailed: the application does not work, and the adoption can be undone without a loss.
     """
     folder, is_first = cluster.project.root, not record.moved
     if record.dump and is_first:
-        record = _restore(cluster, record, docker, progress, passwords)
+        record = _dump_and_restore(cluster, record, docker, progress, passwords)
     elif record.dump and not record.done:
         _require_unchanged(cluster, record, record.dump.checksum, hint=Hint("return to it: haop adopt --undo", "adopt"))
     elif not record.prepared:
@@ -163,7 +175,7 @@ def _take_over(
         apply(cluster, progress)
         record = _with_present_container(record, docker).save(folder)
     if override := record.override:
-        override_refresh.provide_volume(cluster, progress)
+        override_refresh.fill_endpoint_volume(cluster, progress)
         if not record.done:
             with progress.step(f"write {Path(override.file).name}"):
                 override_setup.install(override, record.taken.volume)
@@ -173,7 +185,7 @@ def _take_over(
                 compose_project.start(override.project, override.service)
                 cluster.runtime.containers(_ENDPOINT).exists(_ENDPOINT)  # finds the new container
                 with suppress(HaopError):  # `haop up` reports an endpoint that does not run
-                    proof.admit_clients(cluster)
+                    verification.admit_clients(cluster)
         return record
     before = {} if record.dump else _old_session_settings(cluster, record, docker)
     psql_client = client.get()
@@ -193,7 +205,7 @@ def _with_present_container(record: AdoptionRecord, docker: OldContainerClient) 
     return replace(record, id=old.id) if has_data else record
 
 
-def outages(assessment: status.Assessment) -> list[Finding]:
+def outage_findings(assessment: status.Assessment) -> list[Finding]:
     """Return the findings that mean that the application cannot use the database."""
     return [
         each
@@ -202,15 +214,15 @@ def outages(assessment: status.Assessment) -> list[Finding]:
     ]
 
 
-def _create_project(folder: Path, adoption: Adoption) -> AdoptionRecord:
-    identity.release(folder)
+def _create_project(folder: Path, adoption: AdoptionPlan) -> AdoptionRecord:
+    identity.forget_project_folder(folder)
     if adoption_record.path(
         folder
     ).exists():  # a call was interrupted before it wrote haop.toml: its passwords are not in use yet
         for name in (".env", ".env.example"):
             (folder / name).unlink(missing_ok=True)
     record = adoption.first_record().save(folder)  # before haop.toml, which makes the folder a project
-    write_project(folder, plan.files(adoption), adoption.protection)
+    write_project(folder, plan.project_files(adoption), adoption.protection)
     return record
 
 
@@ -221,7 +233,7 @@ def _prepare(
     progress: Progress,
     passwords: Sequence[str],
     *,
-    client: proof.ClientContainer,
+    client: verification.ClientContainer,
 ) -> None:
     """Run every step that can be done, and can fail, while the old server still runs."""
     old, spec = docker.find(record.container), cluster.project.spec
@@ -239,17 +251,19 @@ def _prepare(
         docker.checkpoint(old)
 
 
-def _rehearse(cluster: Cluster, record: AdoptionRecord, client: proof.ClientContainer, progress: Progress) -> None:
+def _rehearse(
+    cluster: Cluster, record: AdoptionRecord, client: verification.ClientContainer, progress: Progress
+) -> None:
     """Create the images and containers, and try them. `_replacing_rehearsal` must follow."""
     try:
-        proof.remove_rehearsal(cluster, record)  # one that was interrupted
+        verification.remove_rehearsal(cluster, record)  # one that was interrupted
         with _checking_settings_on_error(cluster), ExitStack() as on_error:
             apply(cluster, progress)
-            on_error.callback(proof.remove_rehearsal, cluster, record)
+            on_error.callback(verification.remove_rehearsal, cluster, record)
             with progress.step("rehearse: a throwaway node and the endpoint, from the application's network"):
-                proof.rehearse(cluster, record, client)
+                verification.rehearse(cluster, record, client)
             on_error.pop_all()
-    except NotPlaced:
+    except PlacementFailed:
         raise
     except HaopError as error:
         # The project is removed next, so it is no use to run a command in it, or to correct what was refused.
@@ -274,7 +288,7 @@ def _checking_settings_on_error(cluster: Cluster) -> Iterator[None]:
 @contextmanager
 def _replacing_rehearsal(cluster: Cluster, record: AdoptionRecord) -> Iterator[None]:
     """Remove the rehearsal's containers while the block runs; then create the real ones."""
-    with alongside(lambda: proof.remove_rehearsal(cluster, record), cluster.runtime.prepare_create):
+    with alongside(lambda: verification.remove_rehearsal(cluster, record), cluster.runtime.prepare_create):
         yield
     apply(cluster, NO_PROGRESS)
 
@@ -296,7 +310,7 @@ def _abandon(cluster: Cluster, record: AdoptionRecord) -> None:
         shutil.rmtree(folder)
 
 
-def _restore(
+def _dump_and_restore(
     cluster: Cluster, record: AdoptionRecord, docker: OldContainerClient, progress: Progress, passwords: Sequence[str]
 ) -> AdoptionRecord:
     """Stop the old container, and fill the volume of db1 from a dump. After Ctrl-C the old one runs again."""
@@ -310,10 +324,10 @@ def _restore(
     docker.start(old.id, record.restart)  # if haop was killed
     old, server = docker.await_server(old.id)
     known = plan.known_passwords(old, server, passwords)
-    if reasons := problems.of_server(old, server, len(spec.nodes), known):
+    if reasons := problems.server_problems(old, server, len(spec.nodes), known):
         raise HaopError("; ".join(reason.message for reason in reasons), hint=reasons[0].hint)
     docker.create_volume(spec.application.volumes["db1"])
-    with closing(proof.ClientContainer(cluster, record)) as client:
+    with closing(verification.ClientContainer(cluster, record)) as client:
         _rehearse(cluster, record, client, progress)
         with _replacing_rehearsal(cluster, record):
             client.close()
@@ -324,7 +338,7 @@ def _restore(
             override_setup.install(record.override, record.taken.volume)
             override_file.remove(record.override)
     old = docker.with_exact_image(old)
-    transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=record.taken)
+    transfer = dump.DumpTransfer(containers=containers, spec=spec, old=old, server=server, taken=record.taken)
     try:
         with progress.step(f"stop {old.name}"):
             docker.stop(old.id)
@@ -351,7 +365,9 @@ def _old_session_settings(
     if not (old := docker.find(record.id)).running:  # an earlier call has stopped it
         return {}
     with ThreadPoolExecutor(1) as pool:
-        answer = pool.submit(docker.ask, old, cluster.accounts.application, proof.settings_query(cluster.project.spec))
+        answer = pool.submit(
+            docker.ask, old, cluster.accounts.application, verification.settings_query(cluster.project.spec)
+        )
         pending = docker.query_catalogue(old).pending
     try:
         found = json.loads(answer.result())
@@ -377,7 +393,11 @@ def _move_data_directory(
 
 
 def _switch(
-    cluster: Cluster, record: AdoptionRecord, client: proof.Client, before: Mapping[str, str | None], progress: Progress
+    cluster: Cluster,
+    record: AdoptionRecord,
+    client: verification.PsqlClient,
+    before: Mapping[str, str | None],
+    progress: Progress,
 ) -> AdoptionRecord:
     """Start the first node and the endpoint, and connect as the application; its own clients wait meanwhile."""
     override, runtime, services = record.override, cluster.runtime, cluster.services()
@@ -387,13 +407,13 @@ def _switch(
             node = pool.submit(runtime.start, services["db1"])
             if override:
                 compose_project.create(override.project, override.service)
-                held_until = proof.hold_clients(client)
+                held_until = verification.hold_clients(client)
                 compose_project.start(override.project, override.service)
             else:
                 runtime.start(services[_ENDPOINT])
             node.result()
         with progress.step(f"connect as {cluster.project.spec.owner}, compare the settings"):
-            proof.verify(cluster, record, client, before)
+            verification.verify(cluster, record, client, before)
     except HaopError as error:
         if record.dump:  # its old volume gets none of the commits that were made since
             has_run = bool(held_until) and runtime.state(_ENDPOINT).state is State.RUNNING
@@ -405,9 +425,9 @@ def _switch(
                     "adopt",
                 )
                 raise HaopError(error.message, hint=hint) from error
-        raise proof.Failed(error.message) from error
+        raise verification.VerificationFailed(error.message) from error
     if override:
-        proof.admit_clients(cluster)
+        verification.admit_clients(cluster)
     return record
 
 
@@ -419,10 +439,10 @@ def _verify_resumed(cluster: Cluster, record: AdoptionRecord, progress: Progress
     try:
         with (
             progress.step(f"connect as {cluster.project.spec.owner}"),
-            closing(proof.ClientContainer(cluster, record)) as client,
+            closing(verification.ClientContainer(cluster, record)) as client,
         ):
-            proof.verify(cluster, record, client.get(), {})
-    except proof.Failed as error:
+            verification.verify(cluster, record, client.get(), {})
+    except verification.VerificationFailed as error:
         raise HaopError(error.message, hint=Hint("see: haop status; to go back: haop adopt --undo", "adopt")) from error
 
 
@@ -448,7 +468,7 @@ def _resumable(folder: Path, record: AdoptionRecord) -> Iterator[None]:
     """Turn refusals into errors, because something was changed, and add a hint on how to resume."""
     try:
         yield
-    except (_RehearsalFailed, _Undone, NotPlaced):
+    except (_RehearsalFailed, _Undone, PlacementFailed):
         raise
     except HaopError as error:
         hint = "run it again to resume: " + record.command(folder)

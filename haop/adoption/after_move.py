@@ -50,7 +50,7 @@ def apply_rename(project: Project, progress: Progress) -> None:
     HOSTS_OVERRIDE.write(project, relocation.write_names(relocation.after_rename(root, override), root))
 
 
-def reclaim(cluster: Cluster, progress: Progress) -> None:
+def reclaim_service(cluster: Cluster, progress: Progress) -> None:
     """Point the adopted service back at this cluster, unless the other cluster of a move takes the writes.
 
     Raises:
@@ -61,29 +61,31 @@ def reclaim(cluster: Cluster, progress: Progress) -> None:
         return
     if named.resolve() == project.root:
         if _has_other_cluster(project, override):  # haop was killed between the two steps
-            database_service.lead_to(cluster, progress)
+            database_service.point_at_cluster(cluster, progress)
     elif not (named / CONFIG).exists():
         if override_file.is_for_hosts(override) and not project.spec.hosts:
-            database_service.lead_to(cluster, progress)
+            database_service.point_at_cluster(cluster, progress)
     elif moved.departure(other := load(named)) or moved.arrival(other):
-        database_service.lead_to(cluster, progress)
+        database_service.point_at_cluster(cluster, progress)
     elif other.spec.hosts and not project.spec.hosts:
         hint = f"work there: haop -C {other.root} status"
         raise Refused(f"{override.service} leads to the cluster in {other.root}, which has newer data", hint=hint)
 
 
-def join(cluster: Cluster, folder: Path) -> None:
+def attach_copied_folder(cluster: Cluster, folder: Path) -> None:
     """Point the override in a copied application folder at this cluster, under that folder's Compose project name.
 
     Raises:
         Refused: Compose cannot read the files.
     """
-    if not ((service := cluster.project.spec.application.service) and (file := override_file.find(folder))):
+    if not (
+        (service := cluster.project.spec.application.service) and (file := override_file.file_with_override(folder))
+    ):
         return
     project = ComposeProject(name="", folder=str(folder), files=start_command.files_including(file, folder))
     override = Override(project=project, service=service, file=str(file), copy=None, text="")
     try:
-        override_file.write(override := override_refresh.leading_to(cluster.project, override))
+        override_file.write(override := override_refresh.pointing_at(cluster.project, override))
         override = replace(override, project=replace(project, name=compose_project.default_name(project)))
     except HaopError as error:
         hint = "set the variables that `docker compose config` needs in this shell; then repeat the command"

@@ -11,7 +11,7 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
-from haop.adoption.facts import NOTE, OldContainer, OldServer
+from haop.adoption.facts import MOVED_NOTE, OldContainer, OldServer
 from haop.adoption.service_keys import READ_VARIABLES
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
 from haop.application.compose_project import ComposeProject
@@ -23,7 +23,7 @@ from haop.docker.files import packed
 from haop.docker.volumes import exists, readers, servers, users, writers
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
-from haop.model.settings import options, superuser_settings
+from haop.model.settings import libpq_options, superuser_settings
 from haop.postgres.connection import Login, query
 from haop.runtimes import work
 from haop.system.files import shipped
@@ -47,7 +47,7 @@ _MOVE, _MOVE_BACK = (
     for name in ("move.sh", "move_back.sh")
 )
 # These override settings of the server, the database or the role that could make a session fail.
-_OPTIONS = {"PGOPTIONS": options(superuser_settings(15))}
+_OPTIONS = {"PGOPTIONS": libpq_options(superuser_settings(15))}
 
 _HBA_RULES = "WITH pg_hba_file_rules AS ({}) SELECT json_build_object("
 _SOCKET_FOLDERS = {"/var/run/postgresql", "/run/postgresql"}
@@ -355,7 +355,7 @@ class OldContainerClient:
                 f"container {', '.join(others)} uses {data_volume.volume}",
                 hint=Hint("stop it, then run haop adopt again", "adopt"),
             )
-        code, output = self._in_volume(_MOVE, image, data_volume, {"CLUSTER": cluster})
+        code, output = self._run_in_volume(_MOVE, image, data_volume, {"CLUSTER": cluster})
         if code:
             hint = Hint(f"docker start {container}, then run haop adopt again", "adopt") if code == 3 else None
             raise HaopError(f"cannot take over {data_volume.volume}: {output}", hint=hint)
@@ -380,7 +380,7 @@ class OldContainerClient:
             "ADOPTED_BEFORE": record.taken.before,
             "ADOPTED_AFTER": record.taken.after,
         }
-        code, output = self._in_volume(_MOVE_BACK, image, data_volume, variables, settings)
+        code, output = self._run_in_volume(_MOVE_BACK, image, data_volume, variables, settings)
         if code:
             kind = Refused if code in {3, 4} else HaopError
             raise kind(
@@ -388,11 +388,11 @@ class OldContainerClient:
                 hint=Hint("run it again: haop adopt --undo", "adopt"),
             )
 
-    def _in_volume(
+    def _run_in_volume(
         self, script: str, image: str, data_volume: AdoptedVolume, more: Mapping[str, str], settings: str = ""
     ) -> tuple[int, str]:
         """Run a script in a temporary container that mounts only this volume; return exit code and last lines."""
-        variables = {"BEFORE": data_volume.before, "AFTER": data_volume.after, "NOTE": NOTE, **more}
+        variables = {"BEFORE": data_volume.before, "AFTER": data_volume.after, "NOTE": MOVED_NOTE, **more}
         selinux.share(self._client, image, data_volume.volume)
         helper = temporary.container(
             self._client,

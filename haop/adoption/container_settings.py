@@ -8,9 +8,9 @@ from typing import Any
 
 from haop.adoption import service_keys
 from haop.adoption.facts import OldContainer, OldServer, Remark
-from haop.adoption.service_keys import Fate
+from haop.adoption.service_keys import KeyHandling
 from haop.application.adoption_record import AdoptedVolume, Mount
-from haop.model.config.sections import SERVER_ENV, SURROUNDINGS, ComposeSpec
+from haop.model.config.sections import CONTAINER_SETTINGS, SERVER_ENV, ComposeSpec
 
 # Mounts that are read only when a database is initialised, whose settings are carried over, or that serve the clients.
 _UNUSED = ("/docker-entrypoint-initdb.d", "/run/secrets", "/etc/postgresql", "/var/run/postgresql", "/run/postgresql")
@@ -20,7 +20,7 @@ _DEFAULT_SHM_BYTES = 2**28
 VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
 
 
-def of_nodes(compose: ComposeSpec, old: OldContainer, server: OldServer, data_volume: AdoptedVolume) -> ComposeSpec:
+def carry_over(compose: ComposeSpec, old: OldContainer, server: OldServer, data_volume: AdoptedVolume) -> ComposeSpec:
     """Return the table `[compose]` with the old container's limits, mounts, networks and DNS settings."""
     return replace(
         compose,
@@ -38,9 +38,9 @@ def of_nodes(compose: ComposeSpec, old: OldContainer, server: OldServer, data_vo
     )
 
 
-def variables(old: OldContainer) -> dict[str, str]:
+def env_entries(old: OldContainer) -> dict[str, str]:
     """Return the `.env` entries that pass the old container's variables to the servers. They may be secret."""
-    found = service_keys.of_servers(old.own_environment).items()
+    found = service_keys.server_variables(old.own_environment).items()
     return {SERVER_ENV + name: value for name, value in found if _is_storable(name, value)}
 
 
@@ -52,12 +52,12 @@ def remarks(
     `config` is the Compose service, if it is adopted in place.
     """
     left = [mount.at for mount in _other_mounts(old, server, data_volume) if not _is_carried(mount, data_volume)]
-    own = service_keys.of_servers(old.own_environment)
+    own = service_keys.server_variables(old.own_environment)
     lost = [name for name, value in own.items() if value and not _is_storable(name, value)]
     limits = [f"memory {compose.memory}" if old.memory else "", f"cpus {old.cpus:g}" if old.cpus else ""]
     limits += [f"shm_size {compose.shm_size}" if old.shm_size > _DEFAULT_SHM_BYTES else ""]
-    carried = [f"{key} {', '.join(getattr(compose, key))}" for key in SURROUNDINGS if getattr(compose, key)]
-    named = service_keys.with_fate(config, Fate.NAMED)
+    carried = [f"{key} {', '.join(getattr(compose, key))}" for key in CONTAINER_SETTINGS if getattr(compose, key)]
+    named = service_keys.keys_with_handling(config, KeyHandling.NAMED)
     other_ports = sorted(old.published.keys() - {server.port})
     if any(limits):
         yield Remark(code="limits", message=f"each node gets its limits: {', '.join(filter(None, limits))}")
@@ -67,11 +67,11 @@ def remarks(
             message=f"each node gets its {'; '.join(carried)}",
             hint="see [compose] in haop.toml",
         )
-    if variables(old):
+    if env_entries(old):
         yield Remark(
             code="variables",
             message="each server gets its variables "
-            f"{', '.join(key.removeprefix(SERVER_ENV) for key in variables(old))}",
+            f"{', '.join(key.removeprefix(SERVER_ENV) for key in env_entries(old))}",
             hint=f"they are the keys {SERVER_ENV}* of haop's .env",
         )
     if lost:
@@ -132,7 +132,7 @@ def _other_mounts(old: OldContainer, server: OldServer, data_volume: AdoptedVolu
 
 def _is_carried(mount: Mount, data_volume: AdoptedVolume) -> bool:
     is_taken = _is_below(mount.source, data_volume.volume) or _is_below(mount.at, *_NODE_MOUNT_POINTS)
-    is_valid = re.fullmatch(SURROUNDINGS["volumes"][0], _volume_entry(mount))
+    is_valid = re.fullmatch(CONTAINER_SETTINGS["volumes"][0], _volume_entry(mount))
     return bool(is_valid) and not (is_taken or mount.anonymous or mount.source.endswith("docker.sock"))
 
 

@@ -13,7 +13,7 @@ from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.docker.volumes import exists
 from haop.errors import CommandFailed, Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.runtimes.compose.preflight import pull_missing
@@ -22,7 +22,9 @@ from haop.system.progress import Progress
 _REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that is missing
 
 
-def find(cluster: Cluster, record: AdoptionRecord, adopted: str, progress: Progress) -> AdoptedVolume | None:
+def undo_destination(
+    cluster: Cluster, record: AdoptionRecord, adopted: str, progress: Progress
+) -> AdoptedVolume | None:
     """Return where the service expects the cluster's data after an undo; None if it still has the `adopted` version.
 
     It pulls or builds the service's image, if need be.
@@ -91,7 +93,7 @@ def data_volume_of(containers: Containers, image: str, service: Mapping[str, Any
     """Return the volume and path of the service's PGDATA; None if no mount contains it."""
     data = service.get("environment", {}).get("PGDATA") or _variables(containers, image).get("PGDATA", "")
     mounts = [Mount(mount.get("source", ""), str(PurePosixPath(mount["target"]))) for mount in service["volumes"]]
-    of_image = Mount("", layout(major).mount)  # Docker puts an empty volume there, unless the service has one
+    of_image = Mount("", image_layout(major).mount)  # Docker puts an empty volume there, unless the service has one
     return AdoptedVolume.of([*mounts, of_image], data, major)
 
 
@@ -135,7 +137,7 @@ def _require_valid_command(
 
 def _compose_edit_hint(cluster: Cluster, record: AdoptionRecord, service: Mapping[str, Any]) -> str:
     spec = cluster.project.spec
-    volume, mount, image = spec.application.volumes["db1"], layout(spec.postgres).mount, node_image(spec)
+    volume, mount, image = spec.application.volumes["db1"], image_layout(spec.postgres).mount, node_image(spec)
     steps = []
     if "build" in service:
         steps.append(f"base its Dockerfile on PostgreSQL {spec.postgres}, as with FROM {image}")

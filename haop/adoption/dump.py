@@ -16,7 +16,7 @@ from haop.docker.containers import Containers
 from haop.docker.helpers import run_isolated
 from haop.errors import Refused
 from haop.model import settings as session
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
 from haop.operations.init import newest_image
@@ -45,14 +45,14 @@ done </tmp/all.conf
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class DumpTarget:
     """The version of the new cluster, and its image; None: the official one."""
 
     postgres: int
     image: str | None
 
 
-def target(
+def choose_target(
     containers: Containers,
     old: OldContainer,
     postgres: int | None,
@@ -60,7 +60,7 @@ def target(
     progress: Progress,
     *,
     platform: str | None,
-) -> Target:
+) -> DumpTarget:
     """Choose the version and the image to restore into, and pull the image.
 
     The default is the version of `haop init`, in the old image's variant.
@@ -79,10 +79,10 @@ def target(
     if not found.isdigit() or int(found) not in ([postgres] if postgres else POSTGRES_VERSIONS):
         has = f"has PostgreSQL {found}" if found else "is not compatible with the official postgres image"
         raise Refused(f"the image {name} {has}", hint=f"name one of PostgreSQL {postgres or SUPPORTED}: --image")
-    return Target(int(found), image)
+    return DumpTarget(int(found), image)
 
 
-def rejected_settings(containers: Containers, chosen: Target, settings: Mapping[str, str]) -> list[str]:
+def rejected_settings(containers: Containers, chosen: DumpTarget, settings: Mapping[str, str]) -> list[str]:
     """Return the names of the settings whose name or value the new version rejects."""
     file = PurePosixPath("/tmp/all.conf"), settings_text(settings)  # noqa: S108 - in a temporary container
     _, output = containers.run_once(chosen.image or f"postgres:{chosen.postgres}", ["sh", "-c", _REJECTED], file) or (
@@ -93,7 +93,7 @@ def rejected_settings(containers: Containers, chosen: Target, settings: Mapping[
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Transfer:
+class DumpTransfer:
     """The dump of an old server's databases, and its restore into the volume of db1."""
 
     containers: Containers
@@ -134,7 +134,7 @@ class Transfer:
             HaopError: a step failed, or the restored databases differ from the old ones.
         """
         script, variables = setup
-        paths = layout(self.spec.postgres, adopted=True)
+        paths = image_layout(self.spec.postgres, adopted=True)
         environment = {**variables, "HAOP_SETUP": script, "HAOP_VOLUME": _VOLUME}
         environment["PGDATA"] = _VOLUME + paths.data.removeprefix(paths.mount)
         with _job_on_old_volume(
@@ -187,7 +187,7 @@ class Transfer:
             "HAOP_SUPERUSER": self.server.superuser,
             "HAOP_LOGIN": self.old.login,
             "HAOP_PORT": str(self.server.port),
-            "HAOP_OPTIONS": session.options(session.restore_settings(self.spec.postgres)),
+            "HAOP_OPTIONS": session.libpq_options(session.restore_settings(self.spec.postgres)),
             "HAOP_CONTENTS": query("upgrade/contents"),
             "HAOP_CHECKSUMS": "yes",
         }

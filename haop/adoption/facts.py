@@ -171,16 +171,16 @@ class Remark:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Placement:
+class OverridePlacement:
     """The override in its chosen file, and a command that starts the application with it."""
 
-    lines: Override  # the override, with its chosen file
+    override: Override  # the override, with its chosen file
     command: str  # in the folder of the Compose project
     remarks: tuple[Remark, ...]  # on other starts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Adoption:
+class AdoptionPlan:
     """The plan of an adoption."""
 
     container: OldContainer
@@ -191,7 +191,7 @@ class Adoption:
     remarks: tuple[Remark, ...]
     override: Override | None = None  # only for an in-place adoption
     dump: Dump | None = None
-    start: str | None = None  # the command of its `Placement`
+    start: str | None = None  # the command of its `OverridePlacement`
     protection: Protection = field(default_factory=Protection)
 
     @property
@@ -204,9 +204,9 @@ class Adoption:
         back = f"cp {conf} {after}/postgresql.auto.conf && rm -f {conf} {after}.lock && "
         back += "rm -f PG_VERSION haop.starts haop.settings.conf && { [ -d pgdata ] || rm -f pgdata; } && "
         if before == ".":
-            back += f"mv {after}/* . && rmdir {after} && rm {NOTE}"
+            back += f"mv {after}/* . && rmdir {after} && rm {MOVED_NOTE}"
         else:
-            back += f"rm {before}/{NOTE} && rmdir {before} && mv {after} {before}"
+            back += f"rm {before}/{MOVED_NOTE} && rmdir {before} && mv {after} {before}"
         slots = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE plugin IS NULL"
         return (
             f"docker run --rm --entrypoint sh -v {self.taken.volume}:/volume -w /volume {old.image} -ec '{back}'",
@@ -231,4 +231,4 @@ class Adoption:
         )
 
 
-NOTE = "MOVED-BY-HAOP.txt"
+MOVED_NOTE = "MOVED-BY-HAOP.txt"

@@ -25,10 +25,10 @@ class AdoptionFeature(Feature):
         from haop.application.adoption_record import AdoptionRecord
 
         with tolerated("git may not ignore .env", OSError):
-            gitignore.provide(cluster.project.root, cluster.project.spec)
+            gitignore.write_if_missing(cluster.project.root, cluster.project.spec)
         database_service.restore_files(cluster, progress)
         after_move.apply_rename(cluster.project, progress)
-        after_move.reclaim(cluster, progress)
+        after_move.reclaim_service(cluster, progress)
         record = AdoptionRecord.read(cluster.project.root)
         if not (record and record.override):
             return cluster
@@ -66,19 +66,19 @@ class AdoptionFeature(Feature):
         if cluster.project.spec.application.shares_machine:
             passwords.reconcile(cluster, may_set=True)
         with tolerated("the adopted service was not updated", HaopError, OSError):
-            service.renew(cluster, progress)
+            service.renew_container(cluster, progress)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:
         from haop.adoption import after_move
         from haop.application import gitignore
 
-        gitignore.provide(cluster.project.root, cluster.project.spec)
-        after_move.join(cluster, start)
+        gitignore.write_if_missing(cluster.project.root, cluster.project.spec)
+        after_move.attach_copied_folder(cluster, start)
 
     def follow_passwords(self, cluster: Cluster) -> None:
         from haop.adoption import passwords
 
-        passwords.set_new(cluster)
+        passwords.set_changed_passwords(cluster)
 
     def find_passwords(self, cluster: Cluster) -> bool:
         """Record any new password that the application has given its role; return False if it does not run here."""
@@ -98,11 +98,11 @@ class AdoptionFeature(Feature):
         from haop.adoption import findings
 
         if is_moved:
-            yield from findings.of_override_over_hosts(cluster.project)
+            yield from findings.hosts_override_findings(cluster.project)
             return
-        yield from findings.of_endpoint_keys(cluster)
+        yield from findings.endpoint_findings(cluster)
         if application.shares_machine:
-            yield from findings.findings(cluster, status)
+            yield from findings.service_findings(cluster, status)
 
 
 FEATURE = AdoptionFeature()

@@ -32,7 +32,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _REMOVAL_SHOWN = timedelta(days=1)
 
 
-def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Yield the findings about the adopted service: its container, override, image, volume and passwords.
 
     The guard has no adoption record, and sees only stopped nodes, outdated clients and differing passwords.
@@ -51,7 +51,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         yield _folder_moved(record.override, Severity.WARNING if record.taken.volume.startswith("/") else Severity.INFO)
         return
     with connect_client() as docker:
-        yield from _replaced(record.override, docker.of_service(record.override))
+        yield from _service_replaced(record.override, docker.of_service(record.override))
     at = placeholder_volume.deleted_at(cluster, record)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
         advice = "for an empty one: haop adopt --afresh"
@@ -61,7 +61,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     yield from _image_changed(cluster, record, record.override)
 
 
-def of_override_over_hosts(project: Project) -> Iterator[Finding]:
+def hosts_override_findings(project: Project) -> Iterator[Finding]:
     """Yield a note if the application's folder has moved, or lacks the override for this cluster over hosts.
 
     An older checkout has no override, or the one from before the move.
@@ -76,7 +76,7 @@ def of_override_over_hosts(project: Project) -> Iterator[Finding]:
         yield _note(code="lines-missing", message=f"{missing}; {advice}")
 
 
-def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
+def endpoint_findings(cluster: Cluster) -> Iterator[Finding]:
     """Yield a note if `service` or `port` under `[endpoint]` differs from the adopted service.
 
     These keys only describe the service: its Compose file decides, and `haop up` cannot.
@@ -94,10 +94,10 @@ def of_endpoint_keys(cluster: Cluster) -> Iterator[Finding]:
         problem = f"[endpoint] in haop.toml names {said}, but the application connects to {override.service}"
         yield _note(code="endpoint-differs", message=f'{problem}; write service = "{override.service}" there')
     elif container := cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name):
-        yield from of_port(endpoint.port, override, container["HostConfig"]["PortBindings"] or {})
+        yield from port_findings(endpoint.port, override, container["HostConfig"]["PortBindings"] or {})
 
 
-def of_port(port: int, override: Override, bindings: Mapping[str, Any]) -> Iterator[Finding]:
+def port_findings(port: int, override: Override, bindings: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield a note if `endpoint.port` differs from the port that the service publishes. Pure."""
     published = [each["HostPort"] for each in bindings.get(f"{override_text.port(override.text)}/tcp") or ()]
     if not all(each.isdecimal() and int(each) for each in published):  # Docker chooses one
@@ -164,7 +164,7 @@ def _major(container: Mapping[str, Any]) -> str | None:
     return dict(entry.partition("=")[::2] for entry in container["Config"]["Env"] or ()).get("PG_MAJOR")
 
 
-def _replaced(override: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
+def _service_replaced(override: Override, container: Mapping[str, Any] | None) -> Iterator[Finding]:
     file, service = Path(override.file).name, override.service
     missing = "" if override_file.is_written(override) else f"haop's lines are missing in {file}"
     if container and ADOPTED_SERVICE_OF not in container["Labels"]:
@@ -210,5 +210,5 @@ def _image_changed(cluster: Cluster, record: AdoptionRecord, override: Override)
 def declared_image(project: Project, override: Override) -> str | None:
     """Return the service's image without the override; None if it is built, or the Compose files are unreadable."""
     with suppress(HaopError, OSError):  # only for a note; Compose reports its broken files
-        return database_image.declared(project, override)
+        return database_image.declared_image(project, override)
     return None

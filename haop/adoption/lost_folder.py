@@ -27,7 +27,7 @@ class LostFolder:
     files: applied.Files = field(repr=False)
 
 
-def find(service: str, folder: Path) -> LostFolder | None:
+def find_lost_folder(service: str, folder: Path) -> LostFolder | None:
     """Return the lost project folder of an adopted service; None if nothing is lost, or the service is not adopted."""
     if any(_is_complete(config.parent) for config in folder.glob(f"*/{CONFIG}")):
         return None

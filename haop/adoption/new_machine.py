@@ -38,13 +38,13 @@ def prepare(cluster: Cluster, progress: Progress) -> None:
 
 def _override_in_folder(project: Project) -> Override | None:
     root, service = project.root, project.spec.application.service
-    if not (service and (file := override_file.find(root.parent))):
+    if not (service and (file := override_file.file_with_override(root.parent))):
         return None
     application = ComposeProject(
         name="", folder=str(root.parent), files=start_command.files_including(file, root.parent)
     )
     backup = override_file.backup_path(str(file), root) if override_file.user_text(file).strip() else None
-    override = override_file.located(
+    override = override_file.as_on_disk(
         Override(project=application, service=service, file=str(file), copy=backup, text=""), root
     )
     if override_file.named_folder(override) != root:
@@ -61,7 +61,7 @@ def _build_or_pull_image(cluster: Cluster, override: Override | None, progress: 
         with progress.step(f"build {override.service}"):
             compose_project.build(application, override.service)
         containers.tag(
-            compose_project.service(application, override.service).get(
+            compose_project.service_config(application, override.service).get(
                 "image", f"{application.name}-{override.service}"
             ),
             image,

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
-from haop.adoption import proof
+from haop.adoption import verification
 from haop.adoption.container import OldContainerClient
 from haop.application import database_service, override_file
 from haop.application.adoption_record import AdoptionRecord
@@ -46,7 +46,7 @@ class AdoptionOutage(Outage):
                 with tolerated("the old container was not put back as it was", HaopError, OSError):
                     if self._is_switched:
                         with suppress(HaopError):  # it is stopped, or admits them by itself after a minute
-                            proof.admit_clients(self.cluster)
+                            verification.admit_clients(self.cluster)
                     elif not self.cause():
                         self._reinstate_old_container(self._record)
                 raise
@@ -64,7 +64,7 @@ class AdoptionOutage(Outage):
             return
         database_service.start(cluster := self.cluster, self.progress)
         with suppress(HaopError):  # it admits them by itself after a minute
-            proof.admit_clients(cluster)
+            verification.admit_clients(cluster)
         super().start()
 
     def result(self) -> str:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.adoption.facts import Placement, Remark
+from haop.adoption.facts import OverridePlacement, Remark
 from haop.application import compose_project, override_file, override_text, start_command, start_scripts
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
@@ -24,7 +24,9 @@ _MOST_CALLS = 12  # each costs some runs of Compose
 _PROBE = {"entrypoint": ["haop"], "command": ["haop"], "user": "haop"}  # the endpoint needs its own values of these
 
 
-def choose(override: Override, started: ComposeProject, volume: str, root: Path, *, may_create: bool) -> Placement:
+def choose_file(
+    override: Override, started: ComposeProject, volume: str, root: Path, *, may_create: bool
+) -> OverridePlacement:
     """Return the override placed in the Compose file of `started` that also serves the most other start commands.
 
     Args:
@@ -75,7 +77,7 @@ def choose(override: Override, started: ComposeProject, volume: str, root: Path,
     placed = replace(override, project=project, file=file, copy=backup, text=text)
     remarks = _remarks(placed, [invocation for invocation in others if invocation not in served[file]])
     up = start_command.command_for(placed, has_default_name=required.name == project.name)
-    return Placement(lines=placed, command=up, remarks=tuple(remarks))
+    return OverridePlacement(override=placed, command=up, remarks=tuple(remarks))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +146,7 @@ def _other_invocations(probe: _ComposeProbe, required: _Invocation, override: Ov
     sources = {}
     if override_file.is_written(override):
         sources[tuple(override.project.files), ""] = "the former start"
-    for call in start_scripts.calls(folder, required.files):
+    for call in start_scripts.compose_calls(folder, required.files):
         sources.setdefault((call.files, call.project), os.path.relpath(call.script, folder))
     related_first = sorted(sources, key=lambda each: {*required.files}.isdisjoint(each[0]))
     for files, name in related_first[:_MOST_CALLS]:

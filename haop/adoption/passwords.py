@@ -37,7 +37,7 @@ _NAMES_A_SECRET = re.compile(r"(?i)pass|pwd|secret|^$")  # a file of `secrets` h
 _SECRET_BYTES = 4096
 
 
-def of_stack(cluster: Cluster) -> list[str]:
+def application_passwords(cluster: Cluster) -> list[str]:
     """Return the values that may be passwords in the application's containers and Compose files."""
     adoption, variables = AdoptionRecord.read(cluster.project.root), []
     endpoint = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
@@ -79,13 +79,13 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
     if not (in_env := _env_passwords(cluster)):
         return
     if may_set:
-        set_new(cluster)
+        set_changed_passwords(cluster)
     with sessions.on_primary(cluster) as connection:
         stored, before = roles.verifiers(connection, in_env), cluster.accounts.held_passwords
         wanted = {role: in_env[role] for role in stored}
-        differing = [role for role in stored if not roles.matches(stored[role], role, in_env[role])]
+        differing = [role for role in stored if not roles.password_matches(stored[role], role, in_env[role])]
         if differing or before:
-            held = of_stack(cluster)
+            held = application_passwords(cluster)
             # Without its containers haop does not see the variables that the stack gets from a shell.
             is_down = not cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
             for role in differing:
@@ -93,7 +93,9 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
                     before[role] in held or not may_set or (is_down and in_env[role] not in held)
                 )
                 fallback = before[role] if stays else in_env[role]
-                wanted[role] = next((each for each in held if roles.matches(stored[role], role, each)), fallback)
+                wanted[role] = next(
+                    (each for each in held if roles.password_matches(stored[role], role, each)), fallback
+                )
             # Older data, after a restore, may have the password of .env again; the application still has its own.
             for role in (before.keys() & stored.keys()) - {*differing}:
                 if before[role] in held and in_env[role] not in held:
@@ -103,7 +105,7 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
         )
         if may_set:
             for role in _set_passwords(cluster, connection, wanted):
-                if role in differing and not roles.matches(stored[role], role, wanted[role]):
+                if role in differing and not roles.password_matches(stored[role], role, wanted[role]):
                     _warn_of_reset(
                         role, "DATABASE_PASSWORD" if role == cluster.project.spec.owner else "POSTGRES_PASSWORD"
                     )
@@ -119,12 +121,12 @@ def _warn_of_reset(role: str, key: str) -> None:
     )
 
 
-def set_new(cluster: Cluster) -> None:
+def set_changed_passwords(cluster: Cluster) -> None:
     """Set the passwords that the operator has changed in `.env`, if the stack has them, too."""
     agreed = _recorded(cluster, AGREED_PASSWORDS)
-    in_env = retired_passwords.others(cluster.project, _env_passwords(cluster))
+    in_env = retired_passwords.without_retired(cluster.project, _env_passwords(cluster))
     if new := {role: each for role, each in in_env.items() if agreed.get(role, each) != each}:
-        held = of_stack(cluster)
+        held = application_passwords(cluster)
         if due := {role: each for role, each in new.items() if each in held}:
             with sessions.on_primary(cluster) as connection:
                 _set_passwords(cluster, connection, due)
@@ -133,7 +135,7 @@ def set_new(cluster: Cluster) -> None:
             )
 
 
-def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mapping[str, Sequence[str]]) -> None:
+def rebuild_records(cluster: Cluster, stored: Mapping[str, str], earlier: Mapping[str, Sequence[str]]) -> None:
     """Rebuild the password records from the verifiers of a promoted follower.
 
     Records from this cluster's earlier time as the source would set the passwords back.
@@ -146,9 +148,9 @@ def after_promotion(cluster: Cluster, stored: Mapping[str, str], earlier: Mappin
     in_env = {role: each for role, each in _env_passwords(cluster).items() if role in stored}
     before, held, agreed = cluster.accounts.held_passwords, {}, dict(in_env)
     for role, password in in_env.items():
-        fits = partial(roles.matches, stored[role], role)
+        fits = partial(roles.password_matches, stored[role], role)
         known = [password, *earlier[role], *filter(None, [before.get(role)])]
-        present = next(filter(fits, known), None) or next(filter(fits, of_stack(cluster)), None)
+        present = next(filter(fits, known), None) or next(filter(fits, application_passwords(cluster)), None)
         if present and present != password:
             held[role] = present
             if present in earlier[role]:
@@ -166,7 +168,7 @@ def _env_passwords(cluster: Cluster) -> dict[str, str]:
 
 def _set_passwords(cluster: Cluster, connection: BoundedConnection, passwords: Mapping[str, str]) -> Sequence[str]:
     """Set the roles' passwords, except for retired ones, and return the roles whose password has changed."""
-    passwords = retired_passwords.others(cluster.project, passwords)
+    passwords = retired_passwords.without_retired(cluster.project, passwords)
     if changed := roles.ensure_passwords(connection, passwords):
         record(cluster.project, "change passwords", ", ".join(changed))
     agreed = {role: each for role, each in _env_passwords(cluster).items() if passwords.get(role) == each}
@@ -205,7 +207,9 @@ def add_own_superuser(cluster: Cluster, adoption: AdoptionRecord) -> Cluster:
                     return True
         return False
 
-    if not running or not (create(cluster.secrets.postgres_password) or any(map(create, of_stack(cluster)))):
+    if not running or not (
+        create(cluster.secrets.postgres_password) or any(map(create, application_passwords(cluster)))
+    ):
         return cluster
     cluster = save_edits(cluster.edited(Edit(ENV, partial(env_file.with_values, changes={ADMIN_KEY: admin_password}))))
     record(cluster.project, "change roles", f"created {ADMIN}, which haop logs in as; its password is in {ENV}")

@@ -14,7 +14,7 @@ from typing import Any
 
 from haop.adoption import dump, override_placement, override_setup, problems, renamed, rules
 from haop.adoption.container import connect_client
-from haop.adoption.facts import Adoption, OldContainer, OldServer, Remark
+from haop.adoption.facts import AdoptionPlan, OldContainer, OldServer, Remark
 from haop.adoption.unfinished import outdated_folder
 from haop.application import adoption_record, compose_project, database_image, gitignore, logins, start_command
 from haop.application.adoption_record import AdoptionRecord, Dump
@@ -53,7 +53,7 @@ class AdoptOptions:
 
 def plan(
     reference: str, base: Path, directory: Path | None, options: AdoptOptions, progress: Progress = NO_PROGRESS
-) -> tuple[Path, Adoption | AdoptionRecord]:
+) -> tuple[Path, AdoptionPlan | AdoptionRecord]:
     """Return the project folder with the adoption's plan, or with the record of an adoption that has begun there.
 
     A service of the Compose project in `base` is adopted in place, unless a folder is named.
@@ -82,7 +82,7 @@ def plan(
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():
             return _resumed(folder, _existing_record(folder, old), options)
-        _refuse(old, problems.of_container(old))
+        _refuse(old, problems.container_problems(old))
         if not old.needs_dump and (options.image or options.postgres not in {None, int(old.version)}):
             hint = "adopt it without --postgres and --image; then: haop upgrade"
             raise Refused(f"{old.name} has PostgreSQL {old.version}, and is adopted with its own image", hint=hint)
@@ -96,19 +96,19 @@ def plan(
     config = _service_config(old, has_named_files=bool(options.files)) if in_place else {}
     old = replace(old, image_name=config.get("image", old.image_name))  # Podman writes it out
     known = known_passwords(old, server, options.passwords)
-    reasons = problems.of_server(old, server, options.nodes, known)
+    reasons = problems.server_problems(old, server, options.nodes, known)
     database = problems.application_database(old, server, options.database)
     if isinstance(database, Remark):
         reasons.append(database)
     elif in_place:
-        unknown = rules.with_new_password(old, server, database, known)
-        reasons += problems.in_place(old, server, unknown, config.get("network_mode", ""))
+        unknown = rules.roles_with_new_password(old, server, database, known)
+        reasons += problems.in_place_problems(old, server, unknown, config.get("network_mode", ""))
         sharing = (
             name
             for name, values in old.socket_users.items()
             if {*known.values()}.isdisjoint(logins.password_candidates(values))
         )
-        reasons += problems.of_service(old, config, [*sharing])
+        reasons += problems.service_problems(old, config, [*sharing])
     if name == old.stack:
         message = f"the cluster cannot have the name of its Compose project, {name}"
         reasons.append(Remark(code="name", message=message, hint="choose another name: --name"))
@@ -128,14 +128,14 @@ def plan(
         if old.needs_dump
         else None,
     )
-    adoption = rules.decide(old, server, choices, database, known)
+    adoption = rules.build_plan(old, server, choices, database, known)
     if in_place:
         adoption = _with_override(adoption, server, config, folder, options)
     _check_project(folder, adoption)
     return folder, _with_rehearsed_dump(adoption, server, known, progress) if old.needs_dump else adoption
 
 
-def with_named_files(service: str, base: Path, names: Sequence[Path]) -> tuple[Path, tuple[str, ...]]:
+def resolve_compose_files(service: str, base: Path, names: Sequence[Path]) -> tuple[Path, tuple[str, ...]]:
     """Return the folder of the Compose project, and the absolute paths of --file.
 
     As for Compose, it is the folder of the first file, unless the stack was started with `--project-directory`.
@@ -164,19 +164,19 @@ def _with_files(old: OldContainer, files: Sequence[str], *, in_place: bool) -> O
 
 
 def _with_override(
-    adoption: Adoption, server: OldServer, config: Mapping[str, Any], folder: Path, options: AdoptOptions
-) -> Adoption:
+    adoption: AdoptionPlan, server: OldServer, config: Mapping[str, Any], folder: Path, options: AdoptOptions
+) -> AdoptionPlan:
     old = adoption.container
-    needed = database_image.for_override(adoption.spec, compose_project.image_of(config))
+    needed = database_image.image_for_override(adoption.spec, compose_project.image_of(config))
     override = override_setup.render(old, server, config, folder, adoption.spec, image=needed)
     if options.files and not compose_project.mounts_of_volume(config, adoption.taken.volume):
         message = f"with these files, {old.service} does not mount {adoption.taken.volume}, which has its data"
         raise Refused(message, hint="give -f as you give it to docker compose")
-    chosen = override_placement.choose(
+    chosen = override_placement.choose_file(
         override, override.project, adoption.taken.volume, folder, may_create=not options.files
     )
     remarks = (*chosen.remarks, *adoption.remarks)
-    return replace(adoption, override=chosen.lines, start=chosen.command, remarks=remarks)
+    return replace(adoption, override=chosen.override, start=chosen.command, remarks=remarks)
 
 
 def _require_local_files(old: OldContainer) -> None:
@@ -201,7 +201,7 @@ def _dump_choices(
     name: str, old: OldContainer, server: OldServer, options: AdoptOptions, progress: Progress, *, platform: str | None
 ) -> rules.DumpChoices:
     containers = Containers(name, None)
-    target = dump.target(containers, old, options.postgres, options.image, progress, platform=platform)
+    target = dump.choose_target(containers, old, options.postgres, options.image, progress, platform=platform)
     volumes = (f"{name}_adopted{number if number > 1 else ''}" for number in count(1))  # --undo keeps its volume
     return rules.DumpChoices(
         postgres=target.postgres,
@@ -212,11 +212,11 @@ def _dump_choices(
 
 
 def _with_rehearsed_dump(
-    adoption: Adoption, server: OldServer, known: Mapping[str, str], progress: Progress
-) -> Adoption:
+    adoption: AdoptionPlan, server: OldServer, known: Mapping[str, str], progress: Progress
+) -> AdoptionPlan:
     old, spec = adoption.container, adoption.spec
     containers = Containers(spec.name, None)
-    transfer = dump.Transfer(containers=containers, spec=spec, old=old, server=server, taken=adoption.taken)
+    transfer = dump.DumpTransfer(containers=containers, spec=spec, old=old, server=server, taken=adoption.taken)
     seconds, warnings = transfer.rehearse(known.get(old.login, ""), progress)
     planned = Dump(version=old.version, restart=old.restart, outage_seconds=seconds)
     return replace(adoption, dump=planned, remarks=(*adoption.remarks, *warnings))
@@ -238,7 +238,7 @@ def _resumed(folder: Path, found: AdoptionRecord, options: AdoptOptions) -> tupl
     return folder, found
 
 
-def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption:
+def with_protection(adoption: AdoptionPlan, protection: init.Protection) -> AdoptionPlan:
     """Return the plan with the chosen backups and alerts.
 
     Raises:
@@ -249,13 +249,13 @@ def with_protection(adoption: Adoption, protection: init.Protection) -> Adoption
         message = f"{protection.backup} is on the disk of the database: if it fails, both are gone"
         hint = "later, add [offsite] to haop.toml"
         adoption = replace(adoption, remarks=(*adoption.remarks, Remark(code="same-disk", message=message, hint=hint)))
-    check_config(files(adoption)[CONFIG])
+    check_config(project_files(adoption)[CONFIG])
     return adoption
 
 
-def files(adoption: Adoption) -> dict[str, str]:
+def project_files(adoption: AdoptionPlan) -> dict[str, str]:
     """Return the content of the new project's files, by name."""
-    rendered = init.with_protection(rendering.project(adoption.spec), adoption.protection)
+    rendered = init.with_protection(rendering.project_files(adoption.spec), adoption.protection)
     if adoption.override:
         rendered[gitignore.NAME] = gitignore.text(adoption.spec)
     return {**rendered, ".env": env_file.with_values(rendered[".env"], adoption.environment)}
@@ -270,7 +270,7 @@ def _service_config(old: OldContainer, *, has_named_files: bool) -> Mapping[str,
     assert old.project
     assert old.service
     try:
-        return compose_project.service(old.project, old.service)
+        return compose_project.service_config(old.project, old.service)
     except CommandFailed as error:
         hint = "set the variables that `docker compose config` needs in this shell"
         if has_named_files:
@@ -293,10 +293,10 @@ def _node_ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, 
     return tuple(ports)
 
 
-def _check_project(folder: Path, adoption: Adoption) -> None:
+def _check_project(folder: Path, adoption: AdoptionPlan) -> None:
     """Refuse a folder that is not empty, and a name that is in use."""
-    spec, rendered = adoption.spec, files(adoption)
-    location.require_trusted_place(folder)
+    spec, rendered = adoption.spec, project_files(adoption)
+    location.require_trusted_destination(folder)
     check_config(rendered[CONFIG])
     existing = [name for name in (*rendered, "stack") if (folder / name).exists() and name != ".gitignore"]
     if existing and not adoption_record.path(folder).exists():
@@ -349,7 +349,7 @@ def known_passwords(old: OldContainer, server: OldServer, given: Sequence[str]) 
     found = {}
     for role in server.roles:
         if role.login and role.verifier and (role.name in needed or role.verifier.startswith("md5")):
-            matching = (each for each in candidates if roles.matches(role.verifier, role.name, each))
+            matching = (each for each in candidates if roles.password_matches(role.verifier, role.name, each))
             if password := next(matching, None):
                 found[role.name] = password
     return found

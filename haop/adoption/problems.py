@@ -7,18 +7,18 @@ from typing import Any
 
 from haop.adoption import service_keys
 from haop.adoption.facts import OldContainer, OldDatabase, OldServer, Remark
-from haop.adoption.service_keys import Fate
+from haop.adoption.service_keys import KeyHandling
 from haop.application.adoption_record import AdoptedVolume
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
-from haop.model.hint import Hint, for_each, tablespace_removal
+from haop.model.hint import Hint, sql_for_each, tablespace_removal
 
 # Space for a standby beyond the data: the WAL that is written while it is cloned.
 _SPARE_BYTES = 2**28
 _OLDEST, _SCRAM_SINCE = 9.6, 10
 
 
-def of_container(old: OldContainer) -> list[Remark]:
+def container_problems(old: OldContainer) -> list[Remark]:
     """Return the problems of the container, which can be found without querying the server."""
     return [*_image_problems(old)] or [*_runtime_problems(old)]
 
@@ -73,7 +73,7 @@ def _runtime_problems(old: OldContainer) -> Iterator[Remark]:
         )
 
 
-def of_server(old: OldContainer, server: OldServer, nodes: int, known: Collection[str] = ()) -> list[Remark]:
+def server_problems(old: OldContainer, server: OldServer, nodes: int, known: Collection[str] = ()) -> list[Remark]:
     """Return the problems of the server, its disk and its roles; `known` are the roles whose passwords haop has."""
     copies = nodes if old.needs_dump else nodes - 1
     return [
@@ -108,7 +108,7 @@ def _dump_problems(old: OldContainer, server: OldServer) -> Iterator[Remark]:
         yield Remark(
             code="closed-database",
             message=f"a dump would leave out the databases that allow no connections: {', '.join(server.closed)}",
-            hint="drop them, or open them: " + for_each("ALTER DATABASE {0} ALLOW_CONNECTIONS true", server.closed),
+            hint="drop them, or open them: " + sql_for_each("ALTER DATABASE {0} ALLOW_CONNECTIONS true", server.closed),
         )
     if old.needs_dump and server.prepared > 0:
         yield Remark(
@@ -184,7 +184,7 @@ def _role_problems(old: OldContainer, server: OldServer, known: Collection[str])
         )
 
 
-def in_place(
+def in_place_problems(
     old: OldContainer, server: OldServer, unknown: Collection[str], network_mode: str = ""
 ) -> Iterator[Remark]:
     """Yield the problems with which an in-place adoption would break the application or admit more clients.
@@ -238,12 +238,12 @@ def in_place(
         )
 
 
-def of_service(old: OldContainer, config: Mapping[str, Any], sharing: Collection[str]) -> Iterator[Remark]:
+def service_problems(old: OldContainer, config: Mapping[str, Any], sharing: Collection[str]) -> Iterator[Remark]:
     """Yield the reasons why the Compose service cannot become the endpoint.
 
     `sharing` are the containers that use its socket, and have no known password.
     """
-    refused = service_keys.with_fate(config, Fate.REFUSED)
+    refused = service_keys.keys_with_handling(config, KeyHandling.REFUSED)
     refused += [f"a mount of {mount.source}" for mount in old.mounts if mount.source.endswith("docker.sock")]
     if refused:
         yield Remark(

@@ -80,7 +80,7 @@ def _remove_containers_with_mounts_in(cluster: Cluster, folder: str) -> None:
             mount["Type"] == "bind" and Path(mount["Source"]).is_relative_to(folder) for mount in found["Mounts"]
         ):
             with guard_hold.hold(cluster.project):
-                if name not in spec.sidecars and not guard_hold.paused(cluster.project):
+                if name not in spec.sidecars and not guard_hold.current_pause(cluster.project):
                     guard_hold.pause(cluster.project, None, PAUSE_DOWN)  # until `haop up` has started the node
                 cluster.runtime.stop(name)
                 containers.remove(name)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from haop.adoption import adopt, override_placement, override_setup
 from haop.adoption.container import connect_client
-from haop.adoption.facts import OldContainer, Placement
+from haop.adoption.facts import OldContainer, OverridePlacement
 from haop.adoption.lost_folder import LostFolder
 from haop.application import (
     compose_project,
@@ -32,7 +32,7 @@ from haop.system.progress import Progress
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Repair:
+class RepairPlan:
     """The plan for reconnecting an adopted service to its cluster."""
 
     root: Path
@@ -41,12 +41,12 @@ class Repair:
     files: Sequence[str]  # of --file
     present: Override  # where the override is, or was
     is_written: bool
-    start: Placement
+    start: OverridePlacement
     is_replaced: bool  # its container was created without the override
     problem: str | None  # None: there is nothing to do
 
 
-def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFolder | None = None) -> Repair:
+def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFolder | None = None) -> RepairPlan:
     """Find what keeps an adopted service from reaching its cluster, and return the repair's plan. Changes nothing.
 
     Raises:
@@ -56,7 +56,7 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
     incomplete = root if lost else _incomplete_successor(root)
     project = None if incomplete else _serving_project(root)
     recorded = (project and override_record.override_of(project)) or record.override
-    present, container = override_file.located(recorded, root), _service_container(recorded)
+    present, container = override_file.as_on_disk(recorded, root), _service_container(recorded)
     is_written = override_file.is_written(present)
     is_replaced = bool(container and not container.managed_by_haop)
     started = present.project
@@ -68,7 +68,7 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
         started = start_command.with_files(started, files)
     # A start without a file that was lost is no sign of -f.
     may_create = not (files or Path(present.file).exists())
-    chosen = override_placement.choose(present, started, record.taken.volume, root, may_create=may_create)
+    chosen = override_placement.choose_file(present, started, record.taken.volume, root, may_create=may_create)
 
     name, problem = Path(present.file).name, None
     if not project:
@@ -79,11 +79,11 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
         problem = f"haop's lines in {name} are from before the move"
     elif is_replaced:
         problem = f"it was started without haop's lines in {name}"
-    elif chosen.lines.file != recorded.file or [*chosen.lines.project.files] != [*recorded.project.files]:
+    elif chosen.override.file != recorded.file or [*chosen.override.project.files] != [*recorded.project.files]:
         problem = "its stack is started with other Compose files"
     elif not project.spec.follows:  # there the service starts with the promotion
         problem = _outage_reason(project, container)
-    return Repair(
+    return RepairPlan(
         root=root,
         record=record,
         lost=lost,
@@ -96,7 +96,7 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
     )
 
 
-def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
+def execute(repair: RepairPlan, progress: Progress) -> status.Assessment | None:
     """Restore the project folder and the override, and start the adopted service. Idempotent.
 
     Returns the cluster's status; None on a follower, whose service is not started.
@@ -111,17 +111,17 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
     if successor := _incomplete_successor(root):
         with progress.step(f"write {successor.name} again"):
             restored = join.restore_over_hosts(successor).project
-            gitignore.provide(successor, restored.spec)
+            gitignore.write_if_missing(successor, restored.spec)
         render.write_stack(Cluster.of(load(successor)), progress, is_urgent=True)
     project = _serving_project(root)
     cluster = Cluster.of(project)
-    with locks.held(project, "adopt"):
-        migration.run(project)
+    with locks.hold_project(project, "adopt"):
+        migration.migrate_if_needed(project)
         if not (project.spec.follows or project.spec.hosts):
             unfinished.require_allowed(project, "up", changing=True)
             apply(cluster, progress)  # `haop down` removes the network that the service needs
-        override_refresh.provide_volume(cluster, progress)
-        override = override_refresh.current(project, repair.start.lines)
+        override_refresh.fill_endpoint_volume(cluster, progress)
+        override = override_refresh.updated_override(project, repair.start.override)
         with progress.step(f"write {Path(override.file).name}"), defer_signals():
             override_setup.install(override, repair.record.taken.volume, former=repair.present)
             record = _save_override(repair, project, override)
@@ -130,7 +130,7 @@ def execute(repair: Repair, progress: Progress) -> status.Assessment | None:
             compose_project.create(override.project, override.service)
             return None
         if project.spec.hosts:
-            database_service.lead_to(cluster, progress)
+            database_service.point_at_cluster(cluster, progress)
             ENDPOINT.after_up(cluster, progress)
             return status.observe(cluster)
     return adopt.execute(root, record, progress)
@@ -173,10 +173,10 @@ def _service_container(override: Override) -> OldContainer | None:
 def _outage_reason(project: Project, container: OldContainer | None) -> str | None:
     if not (container and container.running):
         return "it does not run"
-    return next((finding.message for finding in adopt.outages(status.observe(Cluster.of(project)))), None)
+    return next((finding.message for finding in adopt.outage_findings(status.observe(Cluster.of(project)))), None)
 
 
-def _save_override(repair: Repair, project: Project, override: Override) -> AdoptionRecord:
+def _save_override(repair: RepairPlan, project: Project, override: Override) -> AdoptionRecord:
     if project.spec.hosts:
         HOSTS_OVERRIDE.write(project, override)
     return replace(repair.record, override=override).save(repair.root)

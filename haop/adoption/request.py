@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from shlex import quote
 
-from haop.adoption import adopt, afresh, put_back, repair, summary
-from haop.adoption.facts import Adoption
+from haop.adoption import adopt, afresh, repair, replaced_data, summary
+from haop.adoption.facts import AdoptionPlan
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
@@ -17,12 +17,12 @@ from haop.project import load, location
 from haop.system.dialogue import Operator, on_interrupt
 
 
-def is_complete(plan: Adoption | AdoptionRecord) -> bool:
+def is_complete(plan: AdoptionPlan | AdoptionRecord) -> bool:
     """Return whether the adoption has finished, and no undo has released its volume."""
     return isinstance(plan, AdoptionRecord) and plan.done and not plan.released
 
 
-def container_name(plan: Adoption | AdoptionRecord) -> str:
+def container_name(plan: AdoptionPlan | AdoptionRecord) -> str:
     return plan.container if isinstance(plan.container, str) else plan.container.name
 
 
@@ -31,7 +31,7 @@ def short_path(root: Path) -> str:
     return str(root.relative_to(Path.cwd()) if root.is_relative_to(Path.cwd()) else root)
 
 
-def command_for(root: Path, plan: Adoption | AdoptionRecord | None = None) -> str:
+def command_prefix(root: Path, plan: AdoptionPlan | AdoptionRecord | None = None) -> str:
     """Return `haop`, with -C unless the working directory leads to the project after the adoption."""
     try:
         is_found = location.find(Path.cwd()) == root
@@ -41,8 +41,8 @@ def command_for(root: Path, plan: Adoption | AdoptionRecord | None = None) -> st
 
 
 @contextmanager
-def naming_folder(haop: str) -> Iterator[None]:
-    """Let the commands in the hint and the notes of an error begin with `haop`, the result of `command_for`."""
+def folder_in_hints(haop: str) -> Iterator[None]:
+    """Let the commands in the hint and the notes of an error begin with `haop`, the result of `command_prefix`."""
     try:
         yield
     except HaopError as error:
@@ -51,19 +51,19 @@ def naming_folder(haop: str) -> Iterator[None]:
         raise
 
 
-def run(root: Path, plan: Adoption | AdoptionRecord, passwords: Sequence[str], operator: Operator) -> None:
+def run(root: Path, plan: AdoptionPlan | AdoptionRecord, passwords: Sequence[str], operator: Operator) -> None:
     """Ask for confirmation, run or resume the adoption, and print its summary.
 
     Raises:
         HaopError: the data are in the cluster, but the application cannot work.
     """
     question = "Stop the database, and adopt it?"
-    if not isinstance(plan, Adoption) and plan.moved:
+    if not isinstance(plan, AdoptionPlan) and plan.moved:
         question = f"The cluster in {root} has the data of {container_name(plan)}. Complete the adoption?"
     operator.confirm(question)
-    haop = command_for(root, plan)
+    haop = command_prefix(root, plan)
     next_steps = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
-    with on_interrupt(operator.remark, lambda: next_steps), naming_folder(haop):
+    with on_interrupt(operator.remark, lambda: next_steps), folder_in_hints(haop):
         assessment = adopt.execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)
     operator.remark("")
@@ -71,13 +71,13 @@ def run(root: Path, plan: Adoption | AdoptionRecord, passwords: Sequence[str], o
         operator.remark(line)
 
 
-def run_repair(plan: repair.Repair, operator: Operator) -> None:
+def run_repair(plan: repair.RepairPlan, operator: Operator) -> None:
     """Ask for confirmation, then reconnect an adopted service to its cluster.
 
     Raises:
         HaopError: the application cannot work.
     """
-    override = plan.start.lines
+    override = plan.start.override
     if plan.record.dump and (plan.is_replaced or not plan.is_written):
         operator.warn(f"what was written without haop's lines is in {plan.record.taken.volume}, and not in the cluster")
     operator.confirm(f"Start {override.service} with haop's lines in {Path(override.file).name}?")
@@ -114,7 +114,7 @@ def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
 
 
 def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
-    node = put_back.find(cluster, operator)
+    node = replaced_data.replaced_node(cluster, operator)
     volume = cluster.project.spec.application.volumes[node]
     operator.remark(f"plan: restore the cluster from the files in {volume}, and clone the other nodes from them")
     operator.remark(
@@ -123,7 +123,7 @@ def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     if dry_run:
         return
     operator.confirm("Restore from these files?")
-    assessment, deletion = put_back.use(cluster, node, operator)
+    assessment, deletion = replaced_data.use_files(cluster, node, operator)
     if deletion:
         operator.remark(f"the data that the cluster had are kept; to delete them: {deletion}")
     _report(operator, assessment, "the cluster has the data of these files")
@@ -131,7 +131,7 @@ def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
 
 
 def _discard_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
-    node = put_back.find(cluster, operator)
+    node = replaced_data.replaced_node(cluster, operator)
     operator.remark(
         f"plan: delete the data in {cluster.project.spec.application.volumes[node]}, "
         "and go on with those of the other nodes"
@@ -139,7 +139,7 @@ def _discard_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> No
     if dry_run:
         return
     operator.confirm("Delete these files?")
-    _report(operator, put_back.discard(cluster, node, operator), "the files are deleted")
+    _report(operator, replaced_data.discard_files(cluster, node, operator), "the files are deleted")
     operator.remark("the files are deleted; the cluster goes on with its own data")
 
 
@@ -149,7 +149,7 @@ def _report(operator: Operator, assessment: Assessment, done: str, undo_hint: st
     Raises:
         HaopError: the application cannot work.
     """
-    failures = adopt.outages(assessment)[:1]
+    failures = adopt.outage_findings(assessment)[:1]
     for finding in assessment.findings:
         if finding.severity is not Severity.INFO and finding not in failures:
             operator.warn(finding.message, finding.hint and with_folder(finding.hint, haop))

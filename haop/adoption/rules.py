@@ -9,14 +9,14 @@ from ipaddress import IPv4Network
 from typing import Any
 
 from haop.adoption import container_settings
-from haop.adoption.facts import NOTE, Adoption, OldContainer, OldDatabase, OldServer, Remark
+from haop.adoption.facts import MOVED_NOTE, AdoptionPlan, OldContainer, OldDatabase, OldServer, Remark
 from haop.application.adoption_record import Account, AdoptedVolume
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, ProxySpec
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec, max_connections
 from haop.model.config.spec import ClusterSpec, NodeSpec
-from haop.model.hint import Hint, for_each
+from haop.model.hint import Hint, sql_for_each
 
 # Not carried over: haop's own settings, unsafe ones, and paths of the old container's logs.
 _DROPPED = OWN_PARAMETERS | {"password_encryption", "dynamic_shared_memory_type", "log_directory", "log_filename"}
@@ -71,9 +71,9 @@ class Choices:
     dump: DumpChoices | None = None
 
 
-def decide(
+def build_plan(
     old: OldContainer, server: OldServer, choices: Choices, database: OldDatabase, known: Mapping[str, str]
-) -> Adoption:
+) -> AdoptionPlan:
     """Plan the adoption of a database for which `problems.py` found nothing.
 
     Args:
@@ -108,7 +108,7 @@ def decide(
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=container_settings.of_nodes(compose, old, server, data_volume),
+        compose=container_settings.carry_over(compose, old, server, data_volume),
         endpoint=_endpoint(old, server, choices) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
@@ -120,11 +120,11 @@ def decide(
     environment = _haop_roles(server, owner) | {key: known[role] for key, role in roles.items() if role in known}
     if choices.in_place and server.role("postgres"):  # the owner may change its password
         environment[ADMIN_KEY] = secrets.token_urlsafe(24)
-    return Adoption(
+    return AdoptionPlan(
         container=old,
         taken=data_volume,
         spec=spec,
-        environment=environment | container_settings.variables(old),
+        environment=environment | container_settings.env_entries(old),
         accounts=tuple(accounts.values()),
         remarks=(
             *_access_remarks(server, spec, database, known),
@@ -143,7 +143,7 @@ def decide(
     )
 
 
-def with_new_password(
+def roles_with_new_password(
     old: OldContainer, server: OldServer, database: OldDatabase, known: Mapping[str, str]
 ) -> list[str]:
     """Return the roles whose existing password would be replaced."""
@@ -414,7 +414,7 @@ def _reader_remarks(old: OldContainer, spec: ClusterSpec) -> Iterator[Remark]:
         code="volume-readers",
         message=f"{', '.join(old.volume_readers)} can read its volume: {caveat}",
         hint=f"copy all of {spec.application.volumes['db1']}, and do not mount it by volumes_from; "
-        f"{NOTE} in it says how to start a copy",
+        f"{MOVED_NOTE} in it says how to start a copy",
     )
 
 
@@ -451,7 +451,7 @@ def _dump_remarks(
             code="subscriptions",
             message="these subscriptions are disabled afterwards, without their position: "
             f"{', '.join(server.subscriptions)}",
-            hint=for_each(
+            hint=sql_for_each(
                 "ALTER SUBSCRIPTION {0} ENABLE; ALTER SUBSCRIPTION {0} REFRESH PUBLICATION", server.subscriptions
             )
             + "; compare their tables with the publisher's",
@@ -481,7 +481,7 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
             code="collation",
             message=f"the collation version differs from the image's, so indexes may be wrong: {', '.join(outdated)}",
             hint="in that database: "
-            + for_each("REINDEX DATABASE {0}; ALTER DATABASE {0} REFRESH COLLATION VERSION", outdated),
+            + sql_for_each("REINDEX DATABASE {0}; ALTER DATABASE {0} REFRESH COLLATION VERSION", outdated),
         )
     for name in unsafe:
         yield Remark(

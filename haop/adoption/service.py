@@ -19,7 +19,7 @@ from haop.state.core import replacement
 from haop.system.progress import Progress
 
 
-def renew(cluster: Cluster, progress: Progress) -> None:
+def renew_container(cluster: Cluster, progress: Progress) -> None:
     """Update the override, and replace the adopted service's container if it is outdated or lost.
 
     A container is outdated if it is of an earlier release or a renamed project, or has another version's pg_dump.

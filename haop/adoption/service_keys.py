@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Any
 
 
-class Fate(StrEnum):
+class KeyHandling(StrEnum):
     """How an adoption treats a key of the Compose service."""
 
     NODES = "the nodes get it"
@@ -17,21 +17,21 @@ class Fate(StrEnum):
 
 
 _KEYS = {
-    Fate.NODES: """
+    KeyHandling.NODES: """
         build command cpus deploy dns dns_search env_file environment extra_hosts image mem_limit platform
         shm_size volumes""",
-    Fate.ENDPOINT: """
+    KeyHandling.ENDPOINT: """
         annotations attach container_name depends_on develop domainname expose extends healthcheck hostname init
         label_file labels mac_address networks ports profiles pull_policy pull_refresh_after restart scale
         stdin_open stop_grace_period stop_signal tty working_dir""",
-    Fate.NAMED: """
+    KeyHandling.NAMED: """
         blkio_config cap_add cap_drop cgroup cgroup_parent configs cpu_count cpu_percent cpu_period cpu_quota
         cpu_rt_period cpu_rt_runtime cpu_shares cpuset credential_spec device_cgroup_rules devices dns_opt
         entrypoint external_links gpus group_add ipc isolation links logging mem_reservation mem_swappiness
         memswap_limit models oom_kill_disable oom_score_adj pid pids_limit post_start pre_stop privileged
         read_only runtime secrets security_opt storage_opt sysctls tmpfs ulimits uts""",
-    Fate.CHECKED: "network_mode user",
-    Fate.REFUSED: "provider use_api_socket userns_mode volumes_from",
+    KeyHandling.CHECKED: "network_mode user",
+    KeyHandling.REFUSED: "provider use_api_socket userns_mode volumes_from",
 }
 KEYS = {key: fate for fate, keys in _KEYS.items() for key in keys.split()}
 
@@ -46,18 +46,20 @@ _NOT_FOR_SERVERS = re.compile(
 )
 
 
-def with_fate(config: Mapping[str, Any], fate: Fate) -> list[str]:
+def keys_with_handling(config: Mapping[str, Any], fate: KeyHandling) -> list[str]:
     """Return the service's keys that an adoption treats in this way. An unknown key counts as `NAMED`."""
     found = {key for key, value in config.items() if value and not key.startswith("x-")}
-    keys = [key for key in found if KEYS.get(key, Fate.NAMED) is fate]
+    keys = [key for key in found if KEYS.get(key, KeyHandling.NAMED) is fate]
     has_reservations = config.get("deploy", {}).get("resources", {}).get("reservations")
-    return sorted([*keys, *(["deploy.resources.reservations"] if has_reservations and fate is Fate.NAMED else [])])
+    return sorted(
+        [*keys, *(["deploy.resources.reservations"] if has_reservations and fate is KeyHandling.NAMED else [])]
+    )
 
 
-def of_servers(variables: Mapping[str, str]) -> dict[str, str]:
+def server_variables(variables: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a server or its extensions may read.
 
-    >>> of_servers({"TZ": "Asia/Tokyo", "PGTZ": "Asia/Tokyo", "POSTGRES_DB": "shop", "PGSODIUM_KEY": "k"})
+    >>> server_variables({"TZ": "Asia/Tokyo", "PGTZ": "Asia/Tokyo", "POSTGRES_DB": "shop", "PGSODIUM_KEY": "k"})
     {'TZ': 'Asia/Tokyo', 'PGSODIUM_KEY': 'k'}
     """
     return {name: value for name, value in variables.items() if not _NOT_FOR_SERVERS.fullmatch(name)}

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from haop.adoption import destination, dump, placeholder_volume, renamed, rules
 from haop.adoption.container import OldContainerClient, connect_client
-from haop.adoption.facts import NOTE, OldContainer, OldServer
+from haop.adoption.facts import MOVED_NOTE, OldContainer, OldServer
 from haop.adoption.unfinished import undone_marker
 from haop.application import compose_project, database_service, override_file, override_text, stopping
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
@@ -87,7 +87,7 @@ def _with_destination(cluster: Cluster, record: AdoptionRecord, progress: Progre
         hint = Hint(f'give db1 volume = "{record.taken.volume}" in haop.toml again, then: haop up', "up")
         raise Refused(f"db1 no longer has the adopted volume {record.taken.volume}", hint=hint)
     if record.override:
-        found = destination.find(cluster, record, adopted, progress)
+        found = destination.undo_destination(cluster, record, adopted, progress)
         if found != record.destination and (record.released or not record.moved):
             raise Refused(
                 f"{record.override.service} has got another version or data directory since the interruption",
@@ -98,7 +98,7 @@ def _with_destination(cluster: Cluster, record: AdoptionRecord, progress: Progre
         raise Refused(
             f"{record.container} has PostgreSQL {adopted}, "
             f"and cannot run on data that were upgraded to {spec.postgres}",
-            hint=f"for a new container: haop down, then the commands of {NOTE} in {record.taken.volume}",
+            hint=f"for a new container: haop down, then the commands of {MOVED_NOTE} in {record.taken.volume}",
         )
     upgrade = records.read(cluster.project)
     if upgrade and upgrade.has_returned and not record.returns_old_data:  # a standby's volume may have the only copy
@@ -254,7 +254,7 @@ def _prepare_deletion(cluster: Cluster) -> None:
     The applied configuration may be the last to have the passwords of the backups.
     """
     project = cluster.project
-    applied.restore(project.root, {name: project.text(name).encode() for name in (CONFIG, ENV)})
+    applied.restore_missing_files(project.root, {name: project.text(name).encode() for name in (CONFIG, ENV)})
     if project.records != project.dot_haop and (marker := undone_marker(project)):
         with tolerated("an older copy of the folder will not know of the undo", OSError):
             state_file.replace(marker, b"")

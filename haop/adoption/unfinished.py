@@ -7,7 +7,7 @@ from pathlib import Path
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, interrupted
+from haop.project.unfinished import Unfinished, interrupted_finding
 
 _ALLOWED_COMMANDS = frozenset({"adopt", "adopt --undo", "doctor", "report"})
 
@@ -20,14 +20,14 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
 
     record = AdoptionRecord.read(project.root)
     if record and not record.released and (finding := outdated_folder(project)):
-        yield Unfinished(finding, {"report"}, may_look=False)
+        yield Unfinished(finding, {"report"}, allows_reading=False)
         return
     if record and record.released:
         message, hint = "haop adopt --undo was interrupted", Hint("complete it: haop adopt --undo", "adopt")
     elif record and (record.override or record.dump) and not record.moved:
         message = "the adoption was interrupted before the cluster got the data"
         hint = Hint(f"complete it: {record.command(project.root)}; or abandon it: haop adopt --undo", "adopt")
-    elif record and record.moved and not record.done and not locks.command(project):
+    elif record and record.moved and not record.done and not locks.command_record(project):
         finding = Finding(
             code="adoption-incomplete",
             severity=Severity.INFO,  # `haop up` may have made the cluster whole since
@@ -38,7 +38,7 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         return
     else:
         return
-    yield Unfinished(interrupted(message, hint), _ALLOWED_COMMANDS, may_look=False)
+    yield Unfinished(interrupted_finding(message, hint), _ALLOWED_COMMANDS, allows_reading=False)
 
 
 def undone_marker(project: Project) -> Path | None:
@@ -51,7 +51,7 @@ def outdated_folder(project: Project) -> Finding | None:
     marker = undone_marker(project)
     if not (marker and os.path.exists(marker)):  # noqa: PTH110 - it never raises
         return None
-    return interrupted(
+    return interrupted_finding(
         f"this adoption was undone, and {project.root} is older than that",
         "move that folder away, and remove haop's lines from your Compose files; "
         f"only if you have restored the data of that time too: rm {marker}",

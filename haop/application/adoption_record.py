@@ -10,7 +10,7 @@ from typing import Self
 
 from haop.application.override import Override
 from haop.errors import Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.project.identity import folders_of
@@ -45,7 +45,7 @@ class AdoptedVolume:
         if not inside:
             return None
         nearest = max(inside, key=lambda m: len(m.at))
-        new, before = layout(major, adopted=True), str(PurePosixPath(data).relative_to(nearest.at))
+        new, before = image_layout(major, adopted=True), str(PurePosixPath(data).relative_to(nearest.at))
         return cls(
             volume=nearest.source,
             mount=nearest.at,

@@ -43,7 +43,7 @@ def configuration(
     return found
 
 
-def service(project: ComposeProject, name: str) -> dict[str, Any]:
+def service_config(project: ComposeProject, name: str) -> dict[str, Any]:
     """Return the configuration of a service; its mounts have Docker's names of the volumes."""
     merged = configuration(project, name)
     return {**merged["services"][name], "volumes": mounts(merged, name)}

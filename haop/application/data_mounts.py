@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.application import mount_limits, path_origins
-from haop.application.declared import DeclaredMount, DeclaredProject, Site
+from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
@@ -33,15 +33,15 @@ class DataMount:
     is_private: bool = False  # a folder above it keeps other users out
 
 
-def containers_of(docker: Containers, site: Site) -> list[dict[str, Any]]:
+def containers_of(docker: Containers, site: ComposeLocation) -> list[dict[str, Any]]:
     """Return the containers of the Compose project as Docker lists them, without those of `docker compose run`."""
     labels = [f"com.docker.compose.project={site.project}", "com.docker.compose.oneoff=False"]
     with translate_errors(f"list the containers of {site.project}"):
         return [*docker.client.containers(all=True, filters={"label": labels})]
 
 
-def find(
-    declared: DeclaredProject, site: Site, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
+def classify_mounts(
+    declared: DeclaredProject, site: ComposeLocation, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
 ) -> tuple[tuple[DataMount, ...], dict[str, str]]:
     """Return the mounts that file sync can copy, including the Compose folder, and the reason for each omitted one."""
     by_location: dict[str, DataMount] = {}
@@ -88,7 +88,7 @@ def _omission_reason(mount: DeclaredMount, location: str, limits: MountLimits) -
     if not mount.source:
         return Omission.ANONYMOUS
     if mount.storage:
-        return mount_limits.other_storage(mount.storage)
+        return mount_limits.storage_omission(mount.storage)
     with suppress(OSError):
         if location.startswith("/") and Path(location).is_socket():
             return Omission.SOCKET
@@ -102,7 +102,7 @@ def _is_file(location: str) -> bool:
 
 
 def _undeclared_mounts(
-    declared: DeclaredProject, site: Site, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
+    declared: DeclaredProject, site: ComposeLocation, limits: MountLimits, containers: Sequence[Mapping[str, Any]]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the name, location and reason of each mount that a container has, and the Compose files lack.
 

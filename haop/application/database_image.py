@@ -11,7 +11,7 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.project import Project, applied, locks
 
 
-def for_override(spec: ClusterSpec, declared: str | None) -> str | None:
+def image_for_override(spec: ClusterSpec, declared: str | None) -> str | None:
     """Return the image that the override must name; None if the service declares, or builds, the nodes' image.
 
     Then `docker compose pull`, `build` and `down --rmi` do what they did before the adoption.
@@ -24,7 +24,7 @@ def for_override(spec: ClusterSpec, declared: str | None) -> str | None:
     return None if is_same else image
 
 
-def declared(own_project: Project, override: Override) -> str | None:
+def declared_image(own_project: Project, override: Override) -> str | None:
     """Return the service's image without the override; None if it is built. A changing command caches the answer.
 
     Raises:

@@ -24,12 +24,12 @@ from haop.state.core.configuration import ADOPTION
 from haop.system.progress import Progress
 
 
-def lead_to(cluster: Cluster, progress: Progress) -> None:
+def point_at_cluster(cluster: Cluster, progress: Progress) -> None:
     """Point the override at this cluster, and replace the service's container. Its clients wait for a primary."""
     if (override := override_record.override_of(cluster.project)) and override_file.is_written(override):
-        override_refresh.provide_volume(cluster, progress)
+        override_refresh.fill_endpoint_volume(cluster, progress)
         with progress.step(f"let {override.service} lead to {cluster.project.spec.name}"):
-            override_file.write(override_refresh.leading_to(cluster.project, override))
+            override_file.write(override_refresh.pointing_at(cluster.project, override))
             with claims.claim(cluster.project, cluster.project.spec.application.sidecars):
                 compose_project.start(override.project, override.service)
 
@@ -53,7 +53,7 @@ def create(cluster: Cluster, progress: Progress) -> None:
     """Create or renew the service's container on a follower, so that a promotion only has to start it."""
     if not ((override := override_record.override_of(cluster.project)) and override_file.is_written(override)):
         return
-    override_refresh.provide_volume(cluster, progress)
+    override_refresh.fill_endpoint_volume(cluster, progress)
     found = cluster.runtime.containers(PrimaryEndpoint.name).inspect(PrimaryEndpoint.name)
     if update_override(cluster, progress) or not found or adopted_service.SETTINGS not in found["Config"]["Labels"]:
         with progress.step(f"create the service {override.service}"):
@@ -86,7 +86,7 @@ def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None
 def restore_files(cluster: Cluster, progress: Progress) -> None:
     """Write this machine's stack and override again, if the other machine's folder was copied over them."""
     project = cluster.project
-    if not identity.is_peer(project.records, identity.id_in(project.root)):
+    if not identity.is_peer(project.records, identity.read_cluster_id(project.root)):
         return
     render.write_stack(cluster, progress)
     if not ADOPTION.exists(project.records):  # 0.3.0 kept it in the project folder and applied configuration
@@ -109,9 +109,9 @@ def network(override: Override) -> str:
 
 
 def _write_current_override(cluster: Cluster, override: Override, progress: Progress) -> Override:
-    current = override_refresh.current(cluster.project, override)
+    current = override_refresh.updated_override(cluster.project, override)
     if current.text != override_file.read(override):
-        override_refresh.provide_volume(cluster, progress)
+        override_refresh.fill_endpoint_volume(cluster, progress)
         with progress.step(f"update haop's lines in {os.path.relpath(override.file, cluster.project.root.parent)}"):
             override_file.write(current, verify=override_file.verified_service)
     return current

@@ -51,7 +51,7 @@ class DeclaredProject:
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class ComposeLocation:
     """The folder and the name of the application's Compose project on one machine."""
 
     folder: str
@@ -68,7 +68,8 @@ class Site:
     def locate(self, source: str) -> str:
         """Return the absolute path or the volume name that a mount's source has on this machine.
 
-        >>> [Site("/srv/shop", "shop").locate(each) for each in (".", "../media", "/data", f"{PROJECT}_uploads")]
+        >>> location = ComposeLocation("/srv/shop", "shop")
+        >>> [location.locate(each) for each in (".", "../media", "/data", f"{PROJECT}_uploads")]
         ['/srv/shop', '/srv/media', '/data', 'shop_uploads']
         """
         source = self.named(source)

@@ -13,10 +13,10 @@ _IGNORES_ITSELF = f"# This file too: a checkout of an older commit would remove 
 
 def text(spec: ClusterSpec) -> str:
     """Return the `.gitignore` for the project folder of an adopted service."""
-    return rendering.project(spec)[NAME] + _IGNORES_ITSELF
+    return rendering.project_files(spec)[NAME] + _IGNORES_ITSELF
 
 
-def provide(root: Path, spec: ClusterSpec) -> None:
+def write_if_missing(root: Path, spec: ClusterSpec) -> None:
     """Write the project folder's `.gitignore` if it is missing.
 
     A git clone lacks the file, and may get its `.env` by hand.

@@ -22,7 +22,7 @@ class ServiceImage:
     theirs: Image | None
 
 
-def find(docker: Containers, *references: str) -> Image | None:
+def first_local_image(docker: Containers, *references: str) -> Image | None:
     """Return the first of these images that this machine has."""
     for name in filter(docker.has_image, references):
         with engine.translate_errors("examine the image"):
@@ -34,7 +34,7 @@ def find(docker: Containers, *references: str) -> Image | None:
     return None
 
 
-def is_same(docker: Containers, name: str, image: Image) -> bool:
+def has_same_image(docker: Containers, name: str, image: Image) -> bool:
     """Return whether this machine has the other machine's image under the given name."""
-    found = find(docker, name)
+    found = first_local_image(docker, name)
     return found is not None and found.fingerprint == image.fingerprint

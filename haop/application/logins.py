@@ -35,7 +35,7 @@ class Login:
     is_accepted: bool
 
 
-def examine(config: Mapping[str, Any], database: str, verifiers: Mapping[str, str]) -> list[Login]:
+def check_logins(config: Mapping[str, Any], database: str, verifiers: Mapping[str, str]) -> list[Login]:
     """Return the database logins in the services' configuration, each with whether its password is accepted.
 
     The list is empty if no password was found, as when the application keeps it in a file of its own format.
@@ -163,4 +163,6 @@ def _verifiers_of_named_roles(variables: Mapping[str, str], verifiers: Mapping[s
 
 
 def _is_accepted(passwords: Iterable[str], verifiers: Mapping[str, str]) -> bool:
-    return any(roles.matches(stored, role, password) for password in passwords for role, stored in verifiers.items())
+    return any(
+        roles.password_matches(stored, role, password) for password in passwords for role, stored in verifiers.items()
+    )

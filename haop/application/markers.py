@@ -5,4 +5,4 @@ import re
 BEGIN, END = "# >>> haop adopt", "# <<< haop adopt"
 BYTE_ORDER_MARK = "\ufeff"  # editors on Windows begin a file with it
 # A formatter may indent a comment like the key next to it.
-LINES = re.compile(rf"(?ms)^(?:{BYTE_ORDER_MARK})? *{BEGIN}[ \t]*\r?$.*?^ *{END}[ \t]*\r?$\n?".encode())
+OVERRIDE_BLOCK = re.compile(rf"(?ms)^(?:{BYTE_ORDER_MARK})? *{BEGIN}[ \t]*\r?$.*?^ *{END}[ \t]*\r?$\n?".encode())

@@ -70,10 +70,10 @@ class MountLimits:
         if self.folder in self.homes:
             hidden = (each for each in Path(self.folder).glob(".*") if not each.name.startswith((".env", ".dockeri")))
             paths |= {*map(str, hidden)}
-        return inside(paths, locations)
+        return paths_inside(paths, locations)
 
 
-def examine(
+def detect_limits(
     root: Path, spec: ClusterSpec, project: ComposeProject, *, data_volume: str | None, repositories: Iterable[str]
 ) -> MountLimits:
     """Return the paths and volumes that file sync must not read or write on this machine.
@@ -86,14 +86,14 @@ def examine(
         repositories: the folders and volumes with haop's backups.
     """
     spec, folder = spec.whole or spec, os.path.realpath(project.folder)
-    docker_root, volumes = _ask_docker()
+    docker_root, volumes = _docker_root_and_volumes()
     bound, closed = {}, dict(_shared_file_systems())
     for volume in volumes:
         name, options = volume["Name"], volume.get("Options") or {}
         if device := declared.bound_folder(options):
             bound[name] = os.path.realpath(device)
         if storage := declared.storage_of(volume["Driver"], options):
-            closed[name] = other_storage(storage)
+            closed[name] = storage_omission(storage)
         if IDENTITY in (volume.get("Labels") or {}):
             closed[name] = Omission.HAOP_FILES
     data = [each for each in (data_volume, *spec.application.volumes.values()) if each]
@@ -117,7 +117,7 @@ def examine(
     )
 
 
-def other_storage(kind: str) -> str:
+def storage_omission(kind: str) -> str:
     """Return the reason to omit a mount with this volume driver or file system type."""
     return Omission.IN_MEMORY if kind == "tmpfs" else f"on {kind}, which both machines may share"
 
@@ -131,7 +131,7 @@ def is_below(path: str, folder: str) -> bool:
     return path.startswith(f"{folder}/")
 
 
-def inside(paths: Iterable[str], locations: Collection[str]) -> set[str]:
+def paths_inside(paths: Iterable[str], locations: Collection[str]) -> set[str]:
     """Return the paths that lie below one of the locations, and contain none of them."""
     below = (path for path in paths if any(is_below(path, each) for each in locations))
     return {path for path in below if not any(is_in(each, path) for each in locations)}
@@ -148,7 +148,7 @@ def _path_variants(locations: Iterable[str | Path]) -> set[str]:
     return found
 
 
-def _ask_docker() -> tuple[str, list[dict[str, Any]]]:
+def _docker_root_and_volumes() -> tuple[str, list[dict[str, Any]]]:
     client = Containers("", None).client
     with translate_errors("list the volumes"):
         return client.info()["DockerRootDir"], client.volumes()["Volumes"] or []
@@ -159,4 +159,4 @@ def _shared_file_systems() -> Iterator[tuple[str, str]]:
         for line in Path("/proc/self/mounts").read_text(encoding="utf-8", errors="replace").splitlines():
             _, path, kind, *_ = line.split(" ")
             if _SHARED.fullmatch(kind):
-                yield path.replace(r"\040", " "), other_storage(kind)
+                yield path.replace(r"\040", " "), storage_omission(kind)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.application import compose_project, override_text
-from haop.application.markers import LINES
+from haop.application.markers import OVERRIDE_BLOCK
 from haop.application.override import Override
 from haop.errors import HaopError
 from haop.model.named_folder import folder_in
@@ -21,7 +21,7 @@ from haop.system import state_file
 
 def read(override: Override) -> str:
     """Return the override's text as its file has it; "" if the file has no override."""
-    found = Path(override.file).is_file() and LINES.search(Path(override.file).read_bytes())
+    found = Path(override.file).is_file() and OVERRIDE_BLOCK.search(Path(override.file).read_bytes())
     return found[0].decode() if found else ""
 
 
@@ -38,7 +38,7 @@ def write(override: Override, *, verify: Callable[[Override], object] | None = N
         _append(override)
     elif override.text != before:
         file = Path(override.file).resolve()
-        _replace(file, LINES.sub(lambda _: override.text.encode(), file.read_bytes()))
+        _replace(file, OVERRIDE_BLOCK.sub(lambda _: override.text.encode(), file.read_bytes()))
     try:
         if verify:
             verify(override)
@@ -55,7 +55,7 @@ def remove(override: Override) -> None:
     file, backup = Path(override.file).resolve(), Path(override.copy or os.devnull)
     if not file.exists():
         return
-    text = LINES.sub(b"", file.read_bytes())
+    text = OVERRIDE_BLOCK.sub(b"", file.read_bytes())
     if not override.copy and not text.strip():
         state_file.remove(file)
     elif backup.is_file() and backup.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
@@ -69,10 +69,10 @@ def is_written(override: Override) -> bool:
     return bool(read(override))
 
 
-def located(override: Override, root: Path) -> Override:
+def as_on_disk(override: Override, root: Path) -> Override:
     """Return the override with the file and text that the folder has: a checkout may have it in another file."""
     folder, files = Path(override.project.folder), [*override.project.files]
-    if not is_written(override) and (file := find(folder)):
+    if not is_written(override) and (file := file_with_override(folder)):
         # A file that Compose does not read may be the user's backup of another one.
         is_read = str(file) in files or file in compose_project.override_files(folder)
         if is_read:
@@ -109,22 +109,23 @@ def is_for_hosts(override: Override) -> bool:
     return override_text.is_for_hosts(read(override))
 
 
-def find(folder: Path) -> Path | None:
+def file_with_override(folder: Path) -> Path | None:
     """Return the folder's Compose file that has an override, if any."""
     return next(
-        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and LINES.search(file.read_bytes())), None
+        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and OVERRIDE_BLOCK.search(file.read_bytes())),
+        None,
     )
 
 
 def user_text(file: Path) -> bytes:
     """Return the content of a Compose file without the override."""
-    return LINES.sub(b"", file.read_bytes()) if file.exists() else b""
+    return OVERRIDE_BLOCK.sub(b"", file.read_bytes()) if file.exists() else b""
 
 
 def verified_service(override: Override, hint: str = "take your own changes out of these lines") -> Mapping[str, Any]:
     """Return the service's merged configuration. Raises `HaopError` if Compose rejects or ignores the override."""
     try:
-        merged = compose_project.service(override.project, override.service)
+        merged = compose_project.service_config(override.project, override.service)
     except HaopError as error:
         raise HaopError(f"Compose cannot read haop's lines in {override.file}: {error.message}", hint=hint) from error
     if "io.haop.guest" not in merged.get("labels", {}):

@@ -12,18 +12,18 @@ from haop.project import Project, load
 from haop.system.progress import Progress
 
 
-def current(project: Project, override: Override) -> Override:
+def updated_override(project: Project, override: Override) -> Override:
     """Return the override as this cluster needs it, based on the file's text, or else on the recorded one.
 
     Raises:
         HaopError: Compose cannot read the application's files.
     """
     text = override_file.read(override) or override.text
-    needed = database_image.for_override(project.spec, database_image.declared(project, override))
+    needed = database_image.image_for_override(project.spec, database_image.declared_image(project, override))
     return replace(override, text=override_text.for_cluster(text, project.spec, needed))
 
 
-def provide_volume(cluster: Cluster, progress: Progress) -> None:
+def fill_endpoint_volume(cluster: Cluster, progress: Progress) -> None:
     """Fill the volume that the override mounts, if it was removed, or if only an earlier release ran the cluster."""
     if running.has_service_files(cluster):
         return
@@ -34,6 +34,6 @@ def provide_volume(cluster: Cluster, progress: Progress) -> None:
     running.provide_service(cluster, only_here=True)
 
 
-def leading_to(project: Project, override: Override) -> Override:
+def pointing_at(project: Project, override: Override) -> Override:
     """Return the override with the text that leads to this project's cluster, and that names the project folder."""
-    return relocation.with_project_folder(current(project, override), project.root)
+    return relocation.with_project_folder(updated_override(project, override), project.root)

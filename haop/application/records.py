@@ -57,7 +57,7 @@ FILE_WITHOUT_OVERRIDE = Entry(
 
 
 @dataclass(frozen=True, slots=True)
-class Stopped:
+class StoppedContainers:
     """What a hand-over has changed in the application's containers, by their IDs."""
 
     services: Mapping[str, str] = field(default_factory=dict)  # that start again unless the hand-over is completed
@@ -66,7 +66,7 @@ class Stopped:
 
 STOPPED_APPLICATION = Record(
     "application-stopped.json",
-    Stopped,
+    StoppedContainers,
     about="The application's containers that a hand-over has stopped, and their original restart policies.",
     repair="delete it; when this machine takes the writes: docker compose up --detach --force-recreate",
     reserved=True,

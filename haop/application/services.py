@@ -23,7 +23,7 @@ _STEADY_SECONDS, _RECOVERED_SECONDS = 5.0, 25.0  # for which a container must ru
 _SETTLE_SECONDS, _HEALTH_SECONDS = 35.0, 600.0
 
 
-class Services:
+class ApplicationServices:
     """The services that `ran` before; if none are known, those of a plain `docker compose up`."""
 
     def __init__(self, project: Project, ran: Sequence[str]) -> None:

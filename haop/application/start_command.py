@@ -33,7 +33,7 @@ def files_including(file: Path, folder: Path) -> list[str]:
         return [os.path.normpath(folder / name) for name in named.split(os.pathsep)]
     if default and file in {default, *compose_project.override_files(folder)} and not sets_compose_file(folder):
         return []
-    for call in start_scripts.calls(folder):  # also that of COMPOSE_FILE in .env
+    for call in start_scripts.compose_calls(folder):  # also that of COMPOSE_FILE in .env
         if str(file) in call.files:
             return [*call.files]
     return [str(default), str(file)] if default else [str(file)]

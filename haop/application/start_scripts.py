@@ -55,7 +55,7 @@ _STARTS_NOTHING = {
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class ComposeCall:
     """A command of Compose that may create containers."""
 
     script: Path
@@ -63,7 +63,7 @@ class Call:
     project: str = ""  # of --project-name
 
 
-def calls(folder: Path, expected: Sequence[str] = ()) -> Iterator[Call]:
+def compose_calls(folder: Path, expected: Sequence[str] = ()) -> Iterator[ComposeCall]:
     """Yield the Compose commands of the scripts in and around a Compose project's folder, the nearest first.
 
     Files that do not exist are left out of a call, unless they are `expected`.
@@ -81,7 +81,7 @@ def calls(folder: Path, expected: Sequence[str] = ()) -> Iterator[Call]:
             for names, project in _named_files(line, variables):
                 found = (_resolve_file(name, folders, expected) for name in names)
                 if files := tuple(dict.fromkeys(filter(None, found))):
-                    yield Call(script, files, project)
+                    yield ComposeCall(script, files, project)
 
 
 def _scripts(folders: Sequence[Path], deadline: float) -> Iterator[Path]:

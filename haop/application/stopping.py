@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from haop.application.override_record import override_of
-from haop.application.records import STOPPED_APPLICATION, Stopped
+from haop.application.records import STOPPED_APPLICATION, StoppedContainers
 from haop.docker import other_project
 from haop.docker.other_project import Container, OtherProject, stop_order
 from haop.errors import DeadlineExceeded, HaopError, Refused
@@ -44,7 +44,7 @@ def stop(project: Project) -> None:
                 list(pool.map(docker.stop, [each for each in group if each.runs]))
 
 
-def retire(project: Project) -> None:
+def keep_stopped(project: Project) -> None:
     """Keep the guard and a boot from starting the application here, once the other machine takes the writes."""
     if (found := _read(project)).services:
         STOPPED_APPLICATION.write(project, replace(found, services={}))
@@ -52,7 +52,7 @@ def retire(project: Project) -> None:
         _disable_restarts(project, docker, containers)
 
 
-def undo(project: Project, *, starts: bool) -> None:
+def restore_containers(project: Project, *, starts: bool) -> None:
     """Restore the containers' restart policies; with `starts`, also start the containers that haop has stopped.
 
     A container that does not start stays recorded.
@@ -71,17 +71,17 @@ def undo(project: Project, *, starts: bool) -> None:
                 with tolerated(f"{each.service} was stopped for a hand-over, and does not run again"):
                     docker.start(each)
                     del left[each.id]
-    STOPPED_APPLICATION.write(project, Stopped(left) if left else None)
+    STOPPED_APPLICATION.write(project, StoppedContainers(left) if left else None)
 
 
 def restore_restart_policies(project: Project) -> None:
     """Let the application start at boot again, if a hand-over of an ended pairing has disabled that. Only warns."""
     with tolerated("the application's containers may not start at boot", HaopError, OSError):
-        undo(project, starts=False)
+        restore_containers(project, starts=False)
 
 
-def _read(project: Project) -> Stopped:
-    return STOPPED_APPLICATION.read(project) or Stopped()
+def _read(project: Project) -> StoppedContainers:
+    return STOPPED_APPLICATION.read(project) or StoppedContainers()
 
 
 @contextmanager

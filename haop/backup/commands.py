@@ -253,7 +253,7 @@ def create_restore_point(cluster: Cluster, name: str) -> str:
         raise NoPrimary("no primary", hint="haop status")
     with audited(cluster.project, "restore-point") as outcome:
         with connected(primary.endpoint, cluster.accounts.admin) as link:
-            lsn = replication.restore_point(link, name)
+            lsn = replication.create_restore_point(link, name)
         for service in services:
             service.run("point", name, str(lsn), str(primary.server.timeline))
         outcome.detail = f"{name} at {lsn}"

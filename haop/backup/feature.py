@@ -16,7 +16,7 @@ from haop.backup.config import DOCKER_DATA, Archive, Offsite, archives
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import HaopError
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
@@ -193,7 +193,7 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
         return _same_device(repository, DOCKER_DATA if spec.deployment.in_containers else cluster.project.dot_haop)
     here = [node.name for node in spec.nodes if spec.host_of(node.name) == spec.host_of(service)]
     with suppress(HaopError):  # a stopped container has its own finding
-        wanted = {service: repository, **dict.fromkeys(here[:1], layout(spec.postgres).mount)}
+        wanted = {service: repository, **dict.fromkeys(here[:1], image_layout(spec.postgres).mount)}
         devices = [runtime.containers(name).execute(name, "stat", "-c", "%d", path) for name, path in wanted.items()]
         return len(devices) == 2 and devices[0] == devices[1]
     return False

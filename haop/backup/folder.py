@@ -9,7 +9,7 @@ from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive, archives
 from haop.backup.layout import FETCHING, IDENTIFIER, SWITCHING, may_precede_identifier
 from haop.cluster import Cluster
 from haop.errors import HostUnreachable, Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
 from haop.model.service import State
 
@@ -151,7 +151,7 @@ def check_on_host(cluster: Cluster) -> None:
     archive, spec = cluster.project.spec.sidecars.get(Archive.name), cluster.project.spec
     if not isinstance(archive, Archive) or not spec.hosts:
         return
-    version_files = {node.name: PurePosixPath(layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
+    version_files = {node.name: PurePosixPath(image_layout(spec.postgres).data, "PG_VERSION") for node in spec.nodes}
     with suppress(HostUnreachable):
         if any(cluster.runtime.containers(name).files.read(name, path) for name, path in version_files.items()):
             return

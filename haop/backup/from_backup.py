@@ -349,7 +349,11 @@ def _services_stopped_on_error(cluster: Cluster) -> Iterator[None]:
         yield
     except BaseException:
         # If the lock is refused, the command that holds it decides about them.
-        with tolerated("the backup services may still run"), suppress(Refused), locks.held(cluster.project, "up"):
+        with (
+            tolerated("the backup services may still run"),
+            suppress(Refused),
+            locks.hold_project(cluster.project, "up"),
+        ):
             if not cluster.engine.observe().primary:  # another command may have started one during a question
                 stop()
         raise

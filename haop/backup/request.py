@@ -47,7 +47,7 @@ def start_staging_cluster(source: Cluster, cluster: Cluster, operator: Operator)
     operator.remark(f"the copy differs from {source.project.root}:")
     for difference in differences.between(source.project, cluster.project, {}):
         operator.remark(f"  {difference}")
-    with locks.held(cluster.project, "copy"):
+    with locks.hold_project(cluster.project, "copy"):
         return up.up(cluster, operator, lambda _: True)
 
 

@@ -13,7 +13,7 @@ from haop.backup.repository import Lineage, Repository
 from haop.cluster import Cluster
 from haop.cluster.feature import prepare_machine
 from haop.errors import HaopError, Refused
-from haop.model.health import SILENT_HOST, not_mounted
+from haop.model.health import SILENT_HOST, not_mounted_finding
 from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
 from haop.operations import render
@@ -176,9 +176,11 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     _refuse_move(cluster, name)
     service = cluster.services()[name]
     if not _is_created(cluster, name):
-        with locks.held(cluster.project, "backup"):
+        with locks.hold_project(cluster.project, "backup"):
             if not cluster.project.is_applied:
-                migration.run(cluster.project)  # removes the links to the state directory on a lost machine
+                migration.migrate_if_needed(
+                    cluster.project
+                )  # removes the links to the state directory on a lost machine
                 prepare_machine(cluster, NO_PROGRESS)
             apply(cluster, NO_PROGRESS, {name: service})
     cluster.runtime.start(service)
@@ -199,7 +201,7 @@ def _is_created(cluster: Cluster, name: str) -> bool:
 def _require_mounted(cluster: Cluster, name: str) -> None:
     archive = archives(cluster.project.spec.sidecars).get(name)
     if archive and cluster.runtime.state(name).problem is Problem.NOT_MOUNTED:
-        finding = not_mounted(cluster.project.spec, name, archive.repository)
+        finding = not_mounted_finding(cluster.project.spec, name, archive.repository)
         raise Refused(finding.message, hint=finding.hint)
 
 

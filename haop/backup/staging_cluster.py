@@ -151,7 +151,7 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
     compose = replace(spec.compose, image=options.image, platform=old.compose.platform)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
-    files = rendering.project(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
+    files = rendering.project_files(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
     files[ENV] = env_file.with_values(files[ENV], {key: source.secrets.values[key] for key in _ROLES})
     if old.local.user and runtime == "local":
         files[CONFIG] = toml_text.with_table(files[CONFIG], "local", {"user": old.local.user})

@@ -87,13 +87,13 @@ class Topic:
 
 
 @cache
-def of_status() -> Mapping[str, Entry]:
+def status_entries() -> Mapping[str, Entry]:
     """Return the catalogue's entries for the findings of `haop status`, by code."""
     return _entries("status")
 
 
 @cache
-def of_doctor() -> Mapping[str, Entry]:
+def doctor_entries() -> Mapping[str, Entry]:
     """Return the catalogue's entries for the findings that only `haop doctor` prints, by code."""
     return _entries("doctor")
 
@@ -103,10 +103,10 @@ def find(code: str) -> Entry | None:
 
     The guard or the records of another version of haop may have unknown codes.
     """
-    return of_status().get(code) or of_doctor().get(code)
+    return status_entries().get(code) or doctor_entries().get(code)
 
 
-def remarks(kind: Literal["refusals", "notes"]) -> Sequence[Remark]:
+def adoption_remarks(kind: Literal["refusals", "notes"]) -> Sequence[Remark]:
     """Return the catalogue's entries for the refusals or for the notes of `haop adopt`."""
     return [Remark(code=code, **values) for code, values in _read("adoption")[kind].items()]
 

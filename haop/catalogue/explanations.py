@@ -33,8 +33,8 @@ def explanations() -> list[Explanation]:
     `haop adopt` shares some codes with findings.
     """
     return [
-        *_findings(STATUS, catalogue.of_status()),
-        *_findings(DOCTOR, catalogue.of_doctor()),
+        *_findings(STATUS, catalogue.status_entries()),
+        *_findings(DOCTOR, catalogue.doctor_entries()),
         *_topics(),
         *_remarks(),
     ]
@@ -49,7 +49,9 @@ def explain(typed: str) -> list[Explanation]:
         Refused: there is no such code; the hint names the nearest.
     """
     known, wanted = explanations(), _key(typed)
-    raising = {it.code for it in catalogue.of_status().values() if wanted in (_key(rule.name) for rule in it.alerts)}
+    raising = {
+        it.code for it in catalogue.status_entries().values() if wanted in (_key(rule.name) for rule in it.alerts)
+    }
     if found := [it for it in known if _key(it.code) == wanted or (it.chapter == STATUS and it.code in raising)]:
         return found
     codes = {_key(entry.code): entry.code for entry in known}
@@ -94,10 +96,10 @@ def _topics() -> Iterator[Explanation]:
 
 
 def _remarks() -> Iterator[Explanation]:
-    for each in catalogue.remarks("refusals"):
+    for each in catalogue.adoption_remarks("refusals"):
         text = f"- The database: {' '.join(each.meaning.split())}\n- Do: {' '.join(each.remedy.split())}"
         yield Explanation(each.code, "Reasons for refusal (haop adopt)", ADOPTION_PAGE, text)
-    for each in catalogue.remarks("notes"):
+    for each in catalogue.adoption_remarks("notes"):
         yield Explanation(each.code, "Notes in the plan (haop adopt)", ADOPTION_PAGE, f"- Means: {note_text(each)}")
 
 

@@ -25,7 +25,7 @@ from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.postgres import replication
-from haop.postgres.connection import ANSWER_SECONDS, BoundedConnection, Login, open_connection, query, reason
+from haop.postgres.connection import ANSWER_SECONDS, BoundedConnection, Login, error_summary, open_connection, query
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.waiting import wait_until
 
@@ -287,17 +287,17 @@ class TableComparison:
         try:
             link = self._link(node)
             wait_until(
-                lambda: replication.replayed(link, lsn),
+                lambda: replication.has_replayed(link, lsn),
                 deadline=seconds,
                 pause=0.001,
                 waiting_for=f"{node} to replay {lsn}",
-                progress=None if locked else lambda: replication.replay_work(link, node),  # writers wait for a lock
+                progress=None if locked else lambda: replication.replay_progress(link, node),  # writers wait for a lock
                 clock=self._clock,
             )
         except DeadlineExceeded:
             return False
         except psycopg.Error as error:
-            self._lost[node] = reason(error)
+            self._lost[node] = error_summary(error)
         return True
 
     def _open(self, node: str, group: Sequence[TableName]) -> Answer | None:
@@ -366,7 +366,7 @@ def classify(error: psycopg.Error, *, primary: bool) -> Unreadable | NotRead:
 
 def _describe(error: psycopg.Error) -> str:
     """The reason in one line."""
-    return _REASONS.get(error.sqlstate or "") or reason(error)
+    return _REASONS.get(error.sqlstate or "") or error_summary(error)
 
 
 def _exists(connection: BoundedConnection, table: TableName) -> bool:

@@ -13,7 +13,7 @@ from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.diagnosis import HbaRule
 from haop.model.service import Endpoint
 from haop.postgres import examine, replication
-from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
+from haop.postgres.connection import BoundedConnection, Login, connected, error_summary, query
 from haop.system.progress import Work
 from haop.system.waiting import wait_until
 
@@ -53,15 +53,15 @@ def replay_seconds(
         def all_replayed() -> bool:
             for name in [name for name in connections if name not in found]:
                 try:
-                    if replication.replayed(connections[name], token):
+                    if replication.has_replayed(connections[name], token):
                         found[name] = time.monotonic() - started
                 except psycopg.Error as error:
-                    found[name] = reason(error)
+                    found[name] = error_summary(error)
             return len(found) == len(standbys)
 
         def progress() -> Iterator[Work]:
             for name in connections.keys() - found.keys():
-                yield from replication.replay_work(connections[name], name)
+                yield from replication.replay_progress(connections[name], name)
 
         with suppress(DeadlineExceeded):
             wait_until(all_replayed, deadline=deadline, pause=0.002, waiting_for="the token", progress=progress)
@@ -83,7 +83,7 @@ def refusal(endpoint: Endpoint, login: Login) -> tuple[str, str]:
         except psycopg.Error as error:
             if error.sqlstate is None:
                 raise
-            return error.sqlstate, reason(error)
+            return error.sqlstate, error_summary(error)
     return "00000", "it accepted CREATE SCHEMA (rolled back)"
 
 

@@ -11,7 +11,7 @@ from haop.check.compare import TableComparison
 from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, Unreadable, judge_role, judge_tables
 from haop.cluster import Cluster, access
 from haop.errors import ConnectionFailed, HaopError, NoPrimary, Refused
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.diagnosis import hba_problems
 from haop.model.hint import Hint
 from haop.model.status import NoAnswer, Reachable, Unreachable, no_primary_error
@@ -137,7 +137,9 @@ class _CheckRun:
         """The databases to compare, and whether each allows connections."""
         found = dict(queries.databases(self.primary.endpoint, self.admin))
         if only is not None and only not in found:
-            raise Refused(f"there is no database {only!r}{nearest(only, found)}", hint=f"databases: {', '.join(found)}")
+            raise Refused(
+                f"there is no database {only!r}{did_you_mean(only, found)}", hint=f"databases: {', '.join(found)}"
+            )
         return [(name, is_open) for name, is_open in found.items() if only in {None, name}]
 
     def add_reader(self) -> None:

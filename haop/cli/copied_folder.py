@@ -71,7 +71,7 @@ def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[s
     return original_folder
 
 
-def warn_of_copy(project: Project, command: str) -> None:
+def warn_of_copied_folder(project: Project, command: str) -> None:
     """Warn that a command in a copied folder acts on the original cluster: the operator may take it for staging."""
     if command not in _USE_THE_NODES:
         return

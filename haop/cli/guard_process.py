@@ -43,7 +43,7 @@ def watch(found: project.Project) -> None:
     _LOG.setLevel(logging.INFO)
     if is_service:
         own_container.beat(process.STALLED_SECONDS)
-    with priority.raised() as (granted, lateness), _until_signal() as stop:
+    with priority.raise_priority() as (granted, lateness), _until_signal() as stop:
         if is_service and not _await_turn(found, stop):
             guard_exit.announce(found)
             return

@@ -49,7 +49,7 @@ def open_cluster(
     Raises:
         Refused: another haop command, or the guard, is changing the cluster.
     """
-    from haop.cli.copied_folder import require_project_folder, warn_of_copy
+    from haop.cli.copied_folder import require_project_folder, warn_of_copied_folder
     from haop.cluster import Cluster, command_lock
     from haop.project import migration
 
@@ -59,9 +59,9 @@ def open_cluster(
     _require_allowed(ctx, wanted.project, changing)
     cluster = Cluster.of(wanted.project)
     own_folder = require_project_folder(cluster, _command(ctx), ctx.params)
-    warn_of_copy(cluster.project, _command(ctx))
+    warn_of_copied_folder(cluster.project, _command(ctx))
     if _command(ctx) in _STEER_THE_GUARD:
-        migration.run(cluster.project)
+        migration.migrate_if_needed(cluster.project)
     if not changing:
         if reads is Reads.FOLDER_IF_LOST:  # it may have to create the backup service from them
             _announce(wanted, ends_with_status=False)
@@ -69,7 +69,7 @@ def open_cluster(
     ctx.with_resource(command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing))
     only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
     if not only_looks:
-        migration.run(cluster.project, own_folder)
+        migration.migrate_if_needed(cluster.project, own_folder)
     wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
     _require_allowed(ctx, wanted.project, changing)
     _announce(wanted, ends_with_status=changing == "up")
@@ -96,7 +96,7 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
     from haop import project
     from haop.system import privileges
 
-    if as_root and os.geteuid() == 0 and (owner := privileges.owner(root := project.find(folder(ctx)))):
+    if as_root and os.geteuid() == 0 and (owner := privileges.controlling_user(root := project.find(folder(ctx)))):
         with owner.files():
             return project.load(root)
     loaded = _read(enter_project(ctx), reads).project
@@ -131,7 +131,7 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
     if isinstance(error, ConnectionFailed) and not error.hint:
         error.hint = "to see which server fails: haop status; then repeat the command"
     with suppress(OSError):
-        error.hint = unfinished.leading_out(project, error.hint)
+        error.hint = unfinished.usable_hint(project, error.hint)
         if isinstance(error, Refused):
             _warn_of_differences(ctx, project)
 
@@ -186,7 +186,7 @@ def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
     if not (ctx.meta.get(_HAS_WARNED) or desired_configuration.problem(project)):
         ctx.meta[_HAS_WARNED] = True
         for finding in desired_configuration.findings(project):
-            warn(finding.message, unfinished.leading_out(project, finding.hint))
+            warn(finding.message, unfinished.usable_hint(project, finding.hint))
 
 
 def _warn_of_broken_folder(project: "Project") -> None:
@@ -228,7 +228,7 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
             hint="take them over: haop join",
         )
     # `up` and `render` find out whether the cluster can have a state directory.
-    if project.is_state_directory_closed and (
+    if project.is_state_directory_inaccessible and (
         changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD
     ):
         from haop.docker import engine

@@ -17,7 +17,7 @@ from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
 from haop.model.config.sections import max_connections
 from haop.model.config.sidecar import SidecarContext
 from haop.model.config.spec import node_image
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 from haop.postgres.accounts import Accounts
@@ -80,11 +80,11 @@ class Cluster:
 
         Raises `BadConfiguration` if the result is not valid.
         """
-        return Cluster.of(loading.edited(self.project, *edits))
+        return Cluster.of(loading.with_edits(self.project, *edits))
 
     def in_its_role(self) -> "Cluster":
         """Return the cluster with its configuration evaluated again, after it has begun or ceased to be a follower."""
-        return Cluster.of(loading.evaluated(self.project))
+        return Cluster.of(loading.with_rebuilt_spec(self.project))
 
     @property
     def deployment(self) -> Deployment:
@@ -154,7 +154,7 @@ class Cluster:
     def _common(self) -> Mapping[str, str]:
         from haop.project import rendering  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-        return rendering.stack(self.project.spec, self.peer_addresses(), self.runtime.networks)
+        return rendering.stack_files(self.project.spec, self.peer_addresses(), self.runtime.networks)
 
     def peer_addresses(self) -> Mapping[str, Endpoint]:
         """Return the address at which other nodes reach each node, and the source cluster of a move."""
@@ -179,7 +179,7 @@ class Cluster:
         """
         names = [node.name for node in self.project.spec.nodes]
         if name not in names:
-            raise Refused(f"there is no node '{name}'{nearest(name, names)}", hint=f"nodes: {', '.join(names)}")
+            raise Refused(f"there is no node '{name}'{did_you_mean(name, names)}", hint=f"nodes: {', '.join(names)}")
         return name
 
 

@@ -7,7 +7,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.service import State
-from haop.model.status import ClusterStatus, put_back_error
+from haop.model.status import ClusterStatus, replaced_data_error
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -117,4 +117,4 @@ def require_own_files(cluster: Cluster) -> None:
     Another node would otherwise start, and serve the data that were replaced.
     """
     if node := put_back(cluster):
-        raise put_back_error(node)
+        raise replaced_data_error(node)

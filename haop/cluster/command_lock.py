@@ -38,11 +38,11 @@ class _Locks:
     opened: ExitStack = field(default_factory=ExitStack)
 
     def take(self) -> None:
-        self.opened.enter_context(locks.held(self.project, self.command))
+        self.opened.enter_context(locks.hold_project(self.project, self.command))
         try:
             if self.holds_guard:
                 if self.project.records == self.project.dot_haop:
-                    migration.gather(self.project)  # removes the links to the home on a lost machine
+                    migration.move_records(self.project)  # removes the links to the home on a lost machine
                 self.opened.enter_context(guard_hold.hold_until_primary(self.project))
             else:
                 guard_hold.await_action(self.project)  # a plan made during a failover would be outdated at once

@@ -9,7 +9,7 @@ from typing import ClassVar
 from haop.cluster import Cluster
 from haop.cluster.routes import Route
 from haop.engines.base import EventCallback, Promotion, Switch, ignore_event
-from haop.features import modules
+from haop.features import feature_modules
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.project import Project, guard_hold
@@ -176,7 +176,7 @@ class Feature:
 
 
 def features(*, of_follower: bool = False) -> list[Feature]:
-    return [module.FEATURE for module in modules("feature") if module.FEATURE.on_follower or not of_follower]
+    return [module.FEATURE for module in feature_modules("feature") if module.FEATURE.on_follower or not of_follower]
 
 
 def prepare_switchover(cluster: Cluster, new: str | None, progress: Progress, *, force: bool = False) -> None:

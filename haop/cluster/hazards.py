@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Finding, Severity
-from haop.model.hint import Hint, identifier, superuser_sql
+from haop.model.hint import Hint, quote_identifier, superuser_sql
 from haop.model.service import DiskFacts
 from haop.model.settings import HOT_STANDBY_LIMITS
 
@@ -47,17 +47,18 @@ def _collation_hint(change: str, database: str) -> str:
     kind, _, rest = change.partition(" ")
     name, _, versions = rest.rpartition(" (")
     if kind == "collation":
-        refresh = f"ALTER COLLATION {identifier(name)} REFRESH VERSION"
+        refresh = f"ALTER COLLATION {quote_identifier(name)} REFRESH VERSION"
         if "none" in versions:
             literal = name.replace("'", "''")
             refresh = f"UPDATE pg_collation SET collversion = NULL WHERE collname = '{literal}'"  # noqa: S608 - only printed
-        return f"in each database that uses it, such as {database}: REINDEX DATABASE {identifier(database)}; {refresh}"
-    refresh = f"ALTER DATABASE {identifier(name)} REFRESH COLLATION VERSION"
+        reindex = f"REINDEX DATABASE {quote_identifier(database)}"
+        return f"in each database that uses it, such as {database}: {reindex}; {refresh}"
+    refresh = f"ALTER DATABASE {quote_identifier(name)} REFRESH COLLATION VERSION"
     if "none" in versions:
         actual = "pg_database_collation_actual_version(oid)"
         refresh = f"UPDATE pg_database SET datcollversion = {actual} WHERE datname = current_database()"  # noqa: S608 - only printed
     # Two commands: psql would go on after a failed REINDEX, and end the finding.
-    statements = (f"REINDEX DATABASE {identifier(name)}", refresh)
+    statements = (f"REINDEX DATABASE {quote_identifier(name)}", refresh)
     return " && ".join(superuser_sql(each, database=name) for each in statements)
 
 

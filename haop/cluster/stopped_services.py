@@ -74,7 +74,7 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
         message = f"no node answers: the adopted volume {volume} is not on this machine"
         elsewhere = replace(outage, message=message, hint=hint_without_volume(node))
         return [elsewhere, *(replace(each, hint=None) for each in findings if each is not outage)]
-    pause = guard_hold.paused(cluster.project)
+    pause = guard_hold.current_pause(cluster.project)
     if not (pause and pause.why in {PAUSE_DOWN, PAUSE_STOPPED}):
         return findings
     stopped = replace(outage, message=f"{outage.message}: the cluster was stopped on purpose, with {pause.why}")

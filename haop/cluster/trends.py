@@ -154,7 +154,7 @@ def sample(cluster: Cluster) -> None:
 def _counters(cluster: Cluster, name: str) -> Counters | None:
     try:
         with connected(cluster.runtime.endpoint(name), cluster.accounts.admin) as link:
-            role, timeline = observe.role(link)
+            role, timeline = observe.role_and_timeline(link)
             found = stats.read(link, link.info.server_version // 10000)
     except Unanswered:
         return None

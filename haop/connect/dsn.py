@@ -8,7 +8,7 @@ from haop.connect.formats import CONNECT_SECONDS, FAST_CONNECT_SECONDS, Target, 
 from haop.endpoint import config
 from haop.errors import Refused
 from haop.model.config.endpoint import EVERY_ADDRESS
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.pooler.config import PORT, READS, Pooler, poolers
@@ -29,7 +29,7 @@ def chosen(cluster: Cluster, database: str | None, role: str | None) -> tuple[st
     database, role = spec.database_and_role(database, role)
     if database not in (known := [each.name for each in spec.all_databases]):
         hint = Hint(f"declare it under [[databases]], then: haop up; declared: {', '.join(known)}", "up")
-        raise Refused(f"haop.toml has no database {database!r}{nearest(database, known)}", hint=hint)
+        raise Refused(f"haop.toml has no database {database!r}{did_you_mean(database, known)}", hint=hint)
     cluster.accounts.require_declared(role)
     return database, role
 

@@ -15,7 +15,7 @@ from haop.errors import Refused
 from haop.model import authentication, settings
 from haop.model.status import no_primary_error
 from haop.runtimes.base import PASSFILE_LINES
-from haop.system.programs import hand_over
+from haop.system.programs import run_in_terminal
 
 _CONNECT_SECONDS = "5"
 
@@ -93,7 +93,9 @@ def psql(
     if program := runtime.psql():
         with _passfile(cluster, superuser=superuser) as path:
             environment = {**os.environ, **_libpq_environment(cluster, node, superuser=superuser), "PGPASSFILE": path}
-            return hand_over((str(program), *arguments), environment=environment, stdin=stdin, on_stderr=on_stderr)
+            return run_in_terminal(
+                (str(program), *arguments), environment=environment, stdin=stdin, on_stderr=on_stderr
+            )
     terminal = (stdin or sys.stdin).isatty() and sys.stdout.isatty()
     if argv := runtime.psql_in_container(node, arguments, superuser=superuser, terminal=terminal):
         passwords = cluster.accounts.known_passwords.items()
@@ -103,7 +105,7 @@ def psql(
             if role in cluster.project.spec.roles or role in cluster.accounts.held_passwords
         )
         environment = {**os.environ, PASSFILE_LINES: "\n".join(lines)}
-        return hand_over(argv, environment=environment, stdin=stdin, on_stderr=on_stderr)
+        return run_in_terminal(argv, environment=environment, stdin=stdin, on_stderr=on_stderr)
     raise Refused("no psql on this machine", hint="Debian: apt-get install postgresql-client")
 
 
@@ -122,7 +124,7 @@ def _libpq_environment(cluster: Cluster, node: str, *, superuser: bool) -> dict[
         "PGDATABASE": cluster.project.spec.database,
         "PGAPPNAME": "haop psql",
         "PGCONNECT_TIMEOUT": _CONNECT_SECONDS,
-        "PGOPTIONS": settings.options(settings.psql_settings(superuser=superuser, public=public, login=user)),
+        "PGOPTIONS": settings.libpq_options(settings.psql_settings(superuser=superuser, public=public, login=user)),
         **(
             authentication.verification_variables(str(ca))
             if ca

@@ -20,7 +20,7 @@ from haop.docker.volumes import exists, servers, writers
 from haop.errors import HaopError, Refused
 from haop.model.hint import only_up
 from haop.system.clock import SYSTEM_CLOCK, Clock
-from haop.system.waiting import WorkProbe, meanwhile, wait_until
+from haop.system.waiting import WorkProbe, repeat_in_background, wait_until
 
 # A program installs its signal handlers a few tenths of a second after its start.
 _RETRY_SECONDS = (0.3, 0.7, 2.0, 5.0)
@@ -236,7 +236,7 @@ class Containers:
             with suppress(DockerException):  # it has stopped, or the stop itself reports the error
                 self.client.kill(container, signal=number)
 
-        return meanwhile(send, _RETRY_SECONDS, name=f"stop of {service}")
+        return repeat_in_background(send, _RETRY_SECONDS, name=f"stop of {service}")
 
     def kill(self, service: str) -> None:
         """Kill a container, if it is running. Docker does not restart it."""

@@ -94,7 +94,7 @@ class ContainerFiles:
                 file = archive.content.extractfile(member) if (member := _first(archive.content)).isfile() else None
                 if not file:
                     return b""
-                content = files.whole(iter(lambda: file.read(_CHUNK), b""), path)
+                content = files.join_limited(iter(lambda: file.read(_CHUNK), b""), path)
             after = self._stat(service, path)
             if after and archive.stat["size"] == len(content) == after["size"]:
                 steady_size = len(content)

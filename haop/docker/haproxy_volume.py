@@ -6,7 +6,7 @@ from haop.docker import compose, helpers, temporary, volumes
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import HaopError
-from haop.system.files import built, shipped
+from haop.system.files import built_image_tag, shipped
 
 # The dot keeps apply.sh from deleting the folder. A running HAProxy keeps the files that it has opened.
 _VERSION = ".haproxy/version"
@@ -64,4 +64,4 @@ def _folder() -> Path:
 
 
 def _own_image() -> str:
-    return built("haop-haproxy", _folder() / "Dockerfile")
+    return built_image_tag("haop-haproxy", _folder() / "Dockerfile")

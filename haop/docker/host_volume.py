@@ -82,7 +82,7 @@ class HostVolume:
     def read(self, path: PurePosixPath) -> bytes | None:
         """Return the content of a file; None if it does not exist."""
         with _direct_access(), self._opened(path) as file:
-            return None if file is None else files.whole(iter(lambda: os.read(file, _CHUNK), b""), path)
+            return None if file is None else files.join_limited(iter(lambda: os.read(file, _CHUNK), b""), path)
 
     def read_chunks(self, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
         """Yield the chunks of a file from an offset on; nothing if it does not exist."""
@@ -130,7 +130,7 @@ class HostVolume:
     def ensure(self, path: PurePosixPath, text: str) -> None:
         """Append a text to a file, unless the file contains it."""
         with _direct_access(), self._folder(path.parent) as folder:
-            files.ensure(folder, path.name, text)
+            files.append_if_missing(folder, path.name, text)
 
     def copy(self, path: PurePosixPath, to: "HostVolume", folder: PurePosixPath) -> None:
         """Copy a file into a folder, which is created with the same owner; does nothing if the file does not exist."""

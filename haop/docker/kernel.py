@@ -30,7 +30,7 @@ def init_pidfd(container: Mapping[str, Any]) -> int | None:
         return None
     process = int(container["State"]["Pid"])
     try:
-        descriptor = pidfd.of(process)
+        descriptor = pidfd.open_process(process)
     except OSError:  # it is not running, or not on this kernel
         return None
     if belongs_to(process, str(container["Id"])):  # the pidfd is open, so later PID reuse is harmless
@@ -80,7 +80,7 @@ def kill(container: str) -> None:
         found = [*_processes(container)] if pidfd.AVAILABLE else []
         freezer = _freezer(found[0]) if found and is_frozen(found[0], container) else None
         for process in found:
-            with suppress(ProcessLookupError), FileIO(pidfd.of(process)) as handle:
+            with suppress(ProcessLookupError), FileIO(pidfd.open_process(process)) as handle:
                 if belongs_to(process, container):  # the PID may have been reused
                     pidfd.kill(handle.fileno())
         if freezer and freezer.name == "freezer.state" and container in freezer.parent.name:

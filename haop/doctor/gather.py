@@ -196,7 +196,9 @@ def _in_parallel(nodes: tuple[NodeStatus, ...], fetch: Callable[[NodeStatus], T]
 def _server(cluster: Cluster, node: NodeStatus) -> ServerFacts | Gap:
     if isinstance(node, Unreachable):
         return Gap(f"{node.name}: {node.reason}", is_password_rejected=node.reason == REJECTED)
-    server = _attempt(lambda: examine.server(node.endpoint, cluster.accounts.admin, cluster.project.spec.database))
+    server = _attempt(
+        lambda: examine.server_facts(node.endpoint, cluster.accounts.admin, cluster.project.spec.database)
+    )
     if isinstance(server, Gap):
         return Gap(f"{node.name}: {server.why}", failed=True, is_password_rejected=server.why == REJECTED)
     return server

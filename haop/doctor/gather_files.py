@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from haop.application import data_mounts, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_mounts import DataMount
-from haop.application.declared import Site
+from haop.application.declared import ComposeLocation
 from haop.application.mount_names import excluded_in, is_excluded
 from haop.application.omissions import Omission
 from haop.application.override import Override
@@ -24,21 +24,21 @@ from haop.project import Project
 _WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME}
 
 
-def examine(project: Project) -> tuple[str, ...] | Gap:
+def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:
     """Return the names of the mounts and excluded paths that no other machine has; a `Gap` if they are unknown."""
     try:
         if not (override := override_of(project)):
             return Gap("haop does not know the application", applies=False)
-        link, synced = link_of(project.spec), synced_mounts.active(project)
+        link, synced = link_of(project.spec), synced_mounts.read_if_enabled(project)
         if project.spec.follows and not synced:
             return Gap("only the source knows the application's mounts", applies=False)
-        exclude = (*link.exclude, *coverage.their_exclude(project)) if link else ()
-        return uncopied(*_mounts(project, override), synced, exclude)
+        exclude = (*link.exclude, *coverage.peer_exclude(project)) if link else ()
+        return unsynced_names(*_mounts(project, override), synced, exclude)
     except (HaopError, OSError, UnicodeError) as problem:
         return Gap(str(problem))
 
 
-def uncopied(
+def unsynced_names(
     found: Sequence[DataMount], omitted: Mapping[str, str], synced: SyncedMounts | None, exclude: Sequence[str]
 ) -> tuple[str, ...]:
     """Return the names of the mounts and excluded paths with application files that file sync does not cover. Pure."""
@@ -57,10 +57,10 @@ def _mounts(project: Project, override: Override) -> tuple[Sequence[DataMount], 
     adoption = AdoptionRecord.read(project.root)
     volume = adoption.taken.volume if adoption else None
     repositories = [each.repository for each in archives(project.whole.spec.sidecars).values()]
-    declared, site = without_override.declarations(override), Site.of(override.project)
+    declared, site = without_override.declarations(override), ComposeLocation.of(override.project)
     containers = data_mounts.containers_of(Containers("", None), site)
     own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in declared.services]
-    limits = mount_limits.examine(
+    limits = mount_limits.detect_limits(
         project.root, project.spec, override.project, data_volume=volume, repositories=repositories
     )
-    return data_mounts.find(declared, site, limits, own)
+    return data_mounts.classify_mounts(declared, site, limits, own)

@@ -139,7 +139,7 @@ def _writable(project: Project) -> Iterator[tuple[str, int]]:
     for path in decisive:
         with suppress(OSError):
             status = path.lstat()
-            if privileges.others_write(status) and not stat.S_ISLNK(status.st_mode):
+            if privileges.is_writable_by_others(status) and not stat.S_ISLNK(status.st_mode):
                 yield str(path if path == project.root else path.relative_to(project.root)), status.st_mode & 0o777
 
 

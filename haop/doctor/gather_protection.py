@@ -30,13 +30,13 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
         backups=_backups(cluster),
         notifier=_notifier(cluster),
         pairing=own,
-        uncopied_files=gather_files.examine(project),
+        uncopied_files=gather_files.gather_unsynced(project),
         proofs=_proofs(project) | _proof_of_follower(project, own),
     )
 
 
 def _proof_of_follower(project: Project, own: Pairing | None) -> dict[str, datetime]:
-    theirs = (contact := pairing.contact(project.records)) and contact.theirs
+    theirs = (contact := pairing.read_contact(project.records)) and contact.theirs
     follower = own if project.spec.follows else theirs
     return {FOLLOWER: datetime.fromtimestamp(follower.proved_at, UTC)} if follower and follower.proved_at else {}
 

@@ -12,21 +12,21 @@ from haop.drills.measure import Result
 from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
 from haop.model.config.sections import NOTIFY_URLS, max_connections
 from haop.model.config.spec import Durability
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.monitoring import channel, messages
 from haop.monitoring.alerts import BY_NAME
 from haop.monitoring.channel import Delivery
 from haop.monitoring.config import service_name
 from haop.operations import status
 from haop.pooler.config import Pooler
-from haop.postgres.connection import Unanswered, connected, opened
+from haop.postgres.connection import Unanswered, connected, open_session
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.state.core.operations import ALERT_DRILL
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
-from haop.system.waiting import meanwhile, wait_until
+from haop.system.waiting import repeat_in_background, wait_until
 
 _DEADLOCKS = 12
 _FREE_SHARE = 0.03  # share of max_connections, so that the application can still connect
@@ -91,11 +91,11 @@ def _connections_exhausted(cluster: Cluster) -> Iterator[None]:
     def take() -> None:
         with suppress(ConnectionFailed):  # other clients took the slots first
             for _ in range((queries.free_connections(endpoint, accounts.admin) or 0) - left):
-                stack.enter_context(opened(endpoint, accounts.application, name="haop drill"))
+                stack.enter_context(open_session(endpoint, accounts.application, name="haop drill"))
 
     with ExitStack() as stack:
         take()
-        with meanwhile(take, itertools.repeat(1.0), name="connections"):  # also take slots that become free
+        with repeat_in_background(take, itertools.repeat(1.0), name="connections"):  # also take slots that become free
             yield
 
 
@@ -210,7 +210,7 @@ def find(cluster: Cluster, name: str) -> AlertDrill:
     """
     known = {each.name: each for each in supported(cluster)}
     if name not in known:
-        raise Refused(f"no drill provokes the alert '{name}' here{nearest(name, known)}", hint=", ".join(known))
+        raise Refused(f"no drill provokes the alert '{name}' here{did_you_mean(name, known)}", hint=", ".join(known))
     return known[name]
 
 

@@ -11,7 +11,7 @@ from statistics import median
 from haop.drills.measure import Result
 from haop.drills.report import Report
 from haop.errors import HaopError, Refused
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.model.text import seconds
 from haop.project import CONFIG, Project
@@ -77,7 +77,9 @@ def find(project: Project, wanted: str) -> Path:
         return files[max(files, key=lambda name: (name[:1].isdigit(), name))]
     matching = [wanted] if wanted in files else sorted(name for name in files if name.startswith(wanted))
     if not matching:
-        raise Refused(f"there is no drill '{wanted}'{nearest(wanted, files)}", hint=Hint("haop drill history", "drill"))
+        raise Refused(
+            f"there is no drill '{wanted}'{did_you_mean(wanted, files)}", hint=Hint("haop drill history", "drill")
+        )
     if len(matching) > 1:
         raise Refused(f"'{wanted}' matches several drills: {', '.join(matching)}", hint="use a longer part of the id")
     return files[matching[0]]

@@ -131,7 +131,7 @@ def suite_page(suite: Suite, ledger_of: Callable[[Report], Ledger | None]) -> st
 
 
 def _page(name: str, **values: object) -> str:
-    return rendering.page(name, {"plain": shortened, "width": _WIDTH, "height": _HEIGHT, **values})
+    return rendering.html_page(name, {"plain": shortened, "width": _WIDTH, "height": _HEIGHT, **values})
 
 
 def _lanes(report: Report, ledger: Ledger, begun: float, ended: float) -> tuple[tuple[Lane, ...], float]:

@@ -20,7 +20,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.model.status import FULL
 from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, opened, query
+from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, open_session, query
 
 # Every statement returns the server's name, and writes also return the LSN. Names are schema-qualified because the
 # application's role could shadow functions and operators.
@@ -101,7 +101,7 @@ def make_ledger(endpoint: Endpoint, admin: Login, database: str, client: str) ->
             connection.execute(_TABLES)
             for privilege in _PRIVILEGES:
                 connection.execute(sql.SQL(f"GRANT {privilege} TO {{}}").format(sql.Identifier(client)))
-        return replication.flushed(connection)
+        return replication.flush_lsn(connection)
 
 
 def read_ledger(endpoint: Endpoint, admin: Login, database: str) -> LedgerContents:
@@ -123,7 +123,7 @@ def drop_ledger(endpoint: Endpoint, admin: Login, database: str) -> Lsn:
     with connected(endpoint, replace(admin, database=database), answer_seconds=60) as connection:
         connection.execute("SET synchronous_commit = local")  # the synchronous standbys may not have come back
         _drop(connection)
-        return replication.flushed(connection)
+        return replication.flush_lsn(connection)
 
 
 def _drop(connection: BoundedConnection) -> None:
@@ -166,7 +166,7 @@ def exhaust_connections(endpoint: Endpoint, login: Login, stack: ExitStack) -> N
     """Open connections until the server refuses one; `stack` closes them."""
     with suppress(ConnectionFailed):
         while True:
-            stack.enter_context(opened(endpoint, login, name="haop drill"))
+            stack.enter_context(open_session(endpoint, login, name="haop drill"))
 
 
 def free_connections(endpoint: Endpoint, admin: Login) -> int | None:

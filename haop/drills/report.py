@@ -21,7 +21,7 @@ from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 from haop.drills.workload import AuditDetails, DrillOptions, Route
 from haop.model.config.drills import Objectives
-from haop.model.server import Server, version
+from haop.model.server import Server, format_version
 from haop.state import mirror
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -376,7 +376,7 @@ def _settings(run: Run) -> dict[str, Any]:
     nodes: Sequence[str] = [node.name for node in spec.nodes]
     return {
         "haop": __version__,
-        "postgres": version(run.server.version_num),
+        "postgres": format_version(run.server.version_num),
         "runtime": spec.runtime,
         "engine": spec.engine,
         "durability": str(spec.durability),

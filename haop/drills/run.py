@@ -141,7 +141,7 @@ class DrillRun:
         self.ledger.target = assessment.status.standbys[0].name if self.drill.on_standby else self.ledger.old_primary
         self.server: Server = assessment.status.primary.server
         project = self.cluster.project
-        self.stage.guarded = process.running_guard(project) is not None and not guard_hold.paused(project)
+        self.stage.guarded = process.running_guard(project) is not None and not guard_hold.current_pause(project)
         self.expected = expected(self.cluster, self.drill, guarded=self.stage.guarded)
 
     @contextmanager

@@ -235,7 +235,7 @@ class Observer:
 
     def watching(self) -> AbstractContextManager[None]:
         """Poll every node while the context is open."""
-        return waiting.running([partial(self._watch, name) for name in self._nodes], self._stop)
+        return waiting.running_threads([partial(self._watch, name) for name in self._nodes], self._stop)
 
     def reaches(self, names: Collection[str]) -> bool:
         """Whether each of these nodes answered its last probe."""
@@ -251,7 +251,7 @@ class Observer:
             try:
                 with connected(self._nodes[name], self._login, answer_seconds=0.5) as connection:
                     while not self._stop.wait(_PROBE_SECONDS):
-                        self.record(name, time.monotonic(), *observe.role(connection))
+                        self.record(name, time.monotonic(), *observe.role_and_timeline(connection))
             except ConnectionFailed:
                 self.record(name, time.monotonic(), None, 0)
                 self._stop.wait(_RECONNECT_SECONDS)

@@ -37,7 +37,7 @@ class Pages:
             jobs.append(partial(self._request, "GET", self._spec.read))
         if self._spec.write:
             jobs.append(partial(self._request, "POST", self._spec.write))
-        return waiting.running(jobs, self._stop)
+        return waiting.running_threads(jobs, self._stop)
 
     def require(self) -> None:
         """Wait until the application serves its pages, before the fault.

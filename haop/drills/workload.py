@@ -26,7 +26,7 @@ from haop.model.config.endpoint import LOOPBACK
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, open_connection, reason
+from haop.postgres.connection import BoundedConnection, Login, error_summary, open_connection
 from haop.project import actor
 from haop.system import waiting
 from haop.system.tolerance import tolerated
@@ -208,7 +208,7 @@ class Workload:
         clients += [partial(self._repeat, log, reader, _Client.read) for log in self._ledger.readers]
         script_writer = partial(writer, timeout=_SCRIPT_SECONDS)
         clients += [partial(self._repeat, log, script_writer, self._run_script) for log in self._ledger.scripts]
-        with waiting.running(clients, self._stop):
+        with waiting.running_threads(clients, self._stop):
             try:
                 yield
             finally:
@@ -260,7 +260,7 @@ class Workload:
             except psycopg.Error as problem:
                 if problem.sqlstate in _REFUSED_SQLSTATES:
                     outcome = Outcome.REFUSED
-                error = reason(problem)
+                error = error_summary(problem)
                 _close(client)
                 client = None
             node, lsn = answer

@@ -30,7 +30,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
 from haop.model.hint import Hint
 from haop.model.service import Endpoint, Service
-from haop.system.files import built, shipped, sources
+from haop.system.files import built_image_tag, shipped, template_sources
 
 INNER_PORT = 5432
 _USER = "65534"  # templates/endpoint/container.sh has it, too
@@ -64,11 +64,11 @@ class PrimaryEndpoint(Sidecar):
         return cls.of(settings) if settings else None
 
     @classmethod
-    def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
+    def default_for_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
         return cls.of(endpoint) if endpoint else None
 
     @classmethod
-    def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
+    def from_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
         return cls.of(endpoint) if endpoint.guest and cls is PrimaryEndpoint else None
 
     @classmethod
@@ -106,14 +106,14 @@ class PrimaryEndpoint(Sidecar):
             "HAOP_WAIT": str(WAIT_SECONDS),
             "HAOP_MONITOR_USER": context.secrets["MONITOR_USER"],
             # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
-            "HAOP_SCRIPT": built("endpoint", *sources(*_SOURCES)),
+            "HAOP_SCRIPT": built_image_tag("endpoint", *template_sources(*_SOURCES)),
             **_environment_over_hosts(context),
         }
         if self.adopted_service:
             secrets["settings"] = adopted_service.settings(environment)
         return Service(
             name=self.name,
-            image=built("haop-endpoint", dockerfile, base=context.image),
+            image=built_image_tag("haop-endpoint", dockerfile, base=context.image),
             build="./endpoint",
             arguments={"BASE": context.image},
             files={"endpoint/Dockerfile": dockerfile},
@@ -164,7 +164,7 @@ class HostEndpoint(PrimaryEndpoint):
     host: str | None = None
 
     @classmethod
-    def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
+    def from_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
         return None if endpoint.service else cls.of(endpoint)
 
     @property
@@ -198,7 +198,7 @@ def settings_checksum(spec: ClusterSpec) -> str:
     """Return a checksum of the scripts and settings that an endpoint reads only at its start."""
     assert spec.endpoint
     values = [*spec.endpoint.allow], _connections(max_connections(spec.parameters)), bool(spec.tunnel_hosts)
-    return built("endpoint", *sources(*_SOURCES), base=repr(values)).partition(":")[2]
+    return built_image_tag("endpoint", *template_sources(*_SOURCES), base=repr(values)).partition(":")[2]
 
 
 def is_published(spec: ClusterSpec) -> bool:
@@ -252,7 +252,7 @@ def _environment_over_hosts(context: SidecarContext) -> dict[str, str]:
     return {
         "HAOP_LEADER_KEY": b64encode(f"/haop/{context.cluster}/leader".encode()).decode(),
         "HAOP_REST_OFFSET": str(REST_PORT_OFFSET),
-        "HAOP_CA_UNTIL": certificates.last_year(context.authority),  # HAProxy reads it only at its start
+        "HAOP_CA_UNTIL": certificates.expiry_year(context.authority),  # HAProxy reads it only at its start
         **({"HAOP_TUNNEL_OFFSET": str(TUNNEL_PORT_OFFSET)} if context.tunnels else {}),
     }
 
@@ -262,7 +262,7 @@ def _passfile(context: SidecarContext) -> str:
 
     client.sh expects haop's role first.
     """
-    user, password = authentication.admin_of(context.secrets)
+    user, password = authentication.admin_credentials(context.secrets)
     accounts = {user: password, "postgres": context.secrets["POSTGRES_PASSWORD"]}
     accounts |= {context.owner: context.secrets["DATABASE_PASSWORD"]}
     lines = (

@@ -433,7 +433,7 @@ class Replaceable(Protocol):
     """An engine whose cluster can replace another cluster, or be replaced by one (`haop move`)."""
 
     def follow(self, progress: Progress) -> None:
-        """Clone the cluster that `moved.source` names, and keep replicating from it as a read-only standby cluster.
+        """Clone the source of a move, and keep replicating from it as a read-only standby cluster.
 
         Raises:
             Refused: the existing data cannot follow that cluster.

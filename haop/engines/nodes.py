@@ -12,7 +12,7 @@ from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec, Durability
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept, Confirmations, Copy, may_promote
+from haop.model.promotion import AcceptedLoss, Confirmations, KnownWal, may_promote
 from haop.model.server import Role, Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
@@ -44,7 +44,7 @@ class Nodes:
 
     def peer_endpoints(self) -> Mapping[str, Endpoint]:
         """Return the address at which peers reach each node, and the source cluster of a `haop move`."""
-        source = moved.source(self.project)
+        source = moved.source_primary(self.project)
         own = {node.name: self.runtime.endpoint(node.name, peers=True) for node in self.spec.nodes}
         return {**own, moved.SOURCE_NODE: source} if source else own
 
@@ -82,7 +82,7 @@ class Nodes:
         """
         with self.connected(primary) as session:
             for name in names:
-                if backup := replication.base_backup(session, name):
+                if backup := replication.base_backup_progress(session, name):
                     sent, total = backup
                     yield Work(f"clone of {name}", sent, f"{size(sent)} of about {size(total)}", "sent")
             awaits_checkpoint = replication.base_backup_awaits_checkpoint(session)
@@ -216,12 +216,12 @@ def await_replay(nodes: Nodes, position: Lsn, standbys: Iterable[Reachable]) -> 
     for standby in standbys:
         with nodes.connected(standby.name) as connection:
             wait_until(
-                partial(replication.replayed, connection, position),
+                partial(replication.has_replayed, connection, position),
                 deadline=_REPLAY_SECONDS,
                 pause=0.005,
                 waiting_for=f"{standby.name} to replay {position}",
                 hint="a long query on the standby may block replay",
-                progress=partial(replication.replay_work, connection, standby.name),
+                progress=partial(replication.replay_progress, connection, standby.name),
             )
 
 
@@ -236,8 +236,8 @@ def await_final_record(nodes: Nodes, last: Lsn) -> None:
     def may_take_over(name: str, connection: BoundedConnection) -> bool:
         at = replication.standby_position(connection)
         ends = {name: at.received, source: Lsn(last.position + 1)}
-        copies = {each: Copy(History(at.timeline, end)) for each, end in ends.items()}
-        return may_promote(Confirmations(primaries=frozenset({source})), name, copies, Accept.NOTHING).allowed
+        copies = {each: KnownWal(History(at.timeline, end)) for each, end in ends.items()}
+        return may_promote(Confirmations(primaries=frozenset({source})), name, copies, AcceptedLoss.NOTHING).allowed
 
     if not (standbys := nodes.observe().standbys):
         raise HaopError("no node follows the other cluster", hint="haop status, then haop logs")
@@ -248,7 +248,7 @@ def await_final_record(nodes: Nodes, last: Lsn) -> None:
                 deadline=_REPLAY_SECONDS,
                 pause=0.01,
                 waiting_for=f"{node.name} to receive the end of the WAL at {last}",
-                progress=partial(replication.replay_work, connection, node.name),
+                progress=partial(replication.replay_progress, connection, node.name),
             )
 
 

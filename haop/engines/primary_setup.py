@@ -65,7 +65,7 @@ def make_roles(nodes: Nodes, connection: BoundedConnection) -> None:
 def set_passwords(nodes: Nodes, connection: BoundedConnection) -> None:
     """Set changed passwords of `.env`, except the superuser's; that of an adopted application is its feature's."""
     secrets = nodes.secrets
-    owner = retired_passwords.others(nodes.project, {nodes.spec.owner: secrets.database_password})
+    owner = retired_passwords.without_retired(nodes.project, {nodes.spec.owner: secrets.database_password})
     changed = roles.ensure_passwords(
         connection,
         {

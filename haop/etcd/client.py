@@ -130,7 +130,7 @@ def claim(members: Sequence[Endpoint], tls: Path, key: str, text: str, seconds: 
     request(members, tls, "kv/txn", {"compare": [free], "success": [write], "failure": otherwise})
 
 
-def release(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
+def delete_if_abandoned(members: Sequence[Endpoint], tls: Path, key: str, has_ended: Callable[[str], bool]) -> bool:
     """Delete a key if its holder has exited and the key has not changed since. Returns whether the key is gone."""
     if not (found := request(members, tls, "kv/range", {"key": encoded(key)}).get("kvs")):
         return True
@@ -227,12 +227,13 @@ def reclaim_space(endpoints: Sequence[Endpoint], tls: Path) -> None:
             _maintenance_request(first, tls, "maintenance/alarm", {**alarm, "action": "DEACTIVATE"})
 
 
-def as_postgres(line: str) -> str:
+def to_postgres_log_line(line: str) -> str:
     """Convert an etcd log entry to PostgreSQL's log format; return any other line unchanged.
 
-    >>> as_postgres('{"level":"warn","ts":"2026-11-24T09:00:00.123456+0100","caller":"a.go","msg":"slow","took":"2s"}')
+    >>> entry = '{"level":"warn","ts":"2026-11-24T09:00:00.123456+0100","caller":"a.go","msg":"slow","took":"2s"}'
+    >>> to_postgres_log_line(entry)
     '2026-11-24 08:00:00.123 UTC [1] WARNING:  slow took=2s'
-    >>> as_postgres("panic: no"), as_postgres("7")
+    >>> to_postgres_log_line("panic: no"), to_postgres_log_line("7")
     ('panic: no', '7')
     """
     try:

@@ -15,14 +15,14 @@ from haop.system.tolerance import tolerated
 
 def acknowledge(project: Project) -> list[str]:
     """Let the follower's next sync delete the files that `haop status` names. Returns a line for each mount."""
-    contact = pairing.contact(project.records)
+    contact = pairing.read_contact(project.records)
     report = contact.files(time.time()) if contact and not contact.is_silent else None
     if not (report and report.state.held):
         return []
     sync_status.acknowledge(project.records, report.state.held)
     lost = [f"{each.files} files of {printable(each.place)}" for each in report.state.held]
     record(project, "acknowledge", f"lost: {'; '.join(lost)}")
-    if containers.task_of(project):
+    if containers.receiver_task(project):
         with tolerated("a later round deletes the files"):
             containers.sync_now(Cluster.of(project), NO_PROGRESS)
     kept = f"the follower keeps them for {KEPT_DAYS} days in {printable(report.container)}:/store/kept"

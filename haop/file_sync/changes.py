@@ -37,7 +37,7 @@ class Change:
         return self.entry.path + "/shrunk" * self.has_shrunk
 
 
-def folders_of(path: str) -> Iterator[str]:
+def parent_folders(path: str) -> Iterator[str]:
     """Yield the folders that contain a relative path, the innermost first."""
     while path := path.rpartition("/")[0]:
         yield path

@@ -15,7 +15,7 @@ _WRITEBACK_SECONDS = 300
 _SMALL_BYTES, _SMALL_FILES = 2**26, 2000
 
 
-class Suspects:
+class ChecksumCandidates:
     """Collects the files of one sync that need a checksum. `now` is the source's time."""
 
     def __init__(self, manifest: Manifest, now: float, *, is_last: bool) -> None:

@@ -11,7 +11,7 @@ from haop.peer.settings import link_of
 from haop.project import Project
 
 
-def current(project: Project, synced: SyncedMounts) -> tuple[ContainerMount, ...]:
+def for_project(project: Project, synced: SyncedMounts) -> tuple[ContainerMount, ...]:
     """Return the container's mounts, without the data directories and backup repositories configured at present.
 
     A data directory or repository may have moved into a mount since the set-up.

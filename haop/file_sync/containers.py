@@ -15,7 +15,7 @@ from haop.docker import file_workers, volumes
 from haop.docker.containers import ADOPTED_SERVICE_OF, IDENTITY, Containers
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, sync_status, synced_mounts
-from haop.file_sync.protocol import LAST, STORE, TASK, SyncTask
+from haop.file_sync.protocol import LAST_SYNC_PREFIX, STORE, TASK, SyncTask
 from haop.file_sync.records import CONTAINER_LOCK, SYNC_REQUEST, TERM_AS_SOURCE, TermAsSource
 from haop.guard.config import image, time_scale
 from haop.model.application_report import FileSyncStatus, Obstacle
@@ -34,12 +34,12 @@ _PROJECT = "com.docker.compose.project"
 _STALLED_SECONDS = 180.0
 
 
-def task_of(project: Project) -> SyncTask | None:
+def receiver_task(project: Project) -> SyncTask | None:
     """Return the settings of the receiver's container; None unless this machine is to receive files."""
     paired, link = pairing.read(project.records), link_of(project.spec)
     if not (paired and paired.stage is Stage.FOLLOWER and paired.peer_certificate and link and link.peer):
         return None
-    if not (synced := synced_mounts.active(project)):
+    if not (synced := synced_mounts.read_if_enabled(project)):
         return None
     adoption, as_source = AdoptionRecord.read(project.root), TERM_AS_SOURCE.read(project)
     override = adoption.override if adoption else None
@@ -49,7 +49,7 @@ def task_of(project: Project) -> SyncTask | None:
         term=paired.term,
         user=synced.user,
         group=synced.group,
-        places=container_mounts.current(project, synced),
+        places=container_mounts.for_project(project, synced),
         served_term=as_source.term if as_source else None,
         served_since=as_source.since if as_source else 0,
         lines_file=override.file if override else "",
@@ -57,7 +57,7 @@ def task_of(project: Project) -> SyncTask | None:
     )
 
 
-def note_role(project: Project) -> None:
+def record_term_as_source(project: Project) -> None:
     """Record the current term if this machine is the source.
 
     The application may then change the files here, and after a hand-over those changes are no edits of the user.
@@ -74,16 +74,16 @@ def reconcile(cluster: Cluster) -> None:
     project, docker = cluster.project, cluster.runtime.containers(LINK)
     name = sync_status.container_name(project.spec.name)
     with _locked(project):
-        if not (task := task_of(project)):
+        if not (task := receiver_task(project)):
             file_workers.stop(docker, name)
-            note_role(project)
+            record_term_as_source(project)
             return
         version = hashlib.sha256(f"{task} {project.records} {package.digest()}".encode()).hexdigest()[:16]
         running = file_workers.running_version(docker, name)
         if running == version or (running and not docker.has_image(image()["image"])):  # `haop up` builds it
             return
         file_workers.stop(docker, name)
-        status = replace(sync_status.resumed(project.records, task.term), work="")
+        status = replace(sync_status.read_or_new(project.records, task.term), work="")
         if task.served_term is not None and not status.copied_at and (writers := _writers(project, docker, task)):
             problem = f"the application still runs on the follower: {', '.join(writers)}"
             sync_status.write(project.records, replace(status, obstacle=Obstacle.APPLICATION, problem=problem))
@@ -111,8 +111,8 @@ def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> 
     Raises:
         HaopError: the sync is not complete.
     """
-    project, token = cluster.project, (LAST if is_last else "") + secrets.token_hex(8)
-    if not task_of(project):
+    project, token = cluster.project, (LAST_SYNC_PREFIX if is_last else "") + secrets.token_hex(8)
+    if not receiver_task(project):
         raise Refused("this machine receives no files", hint="on the follower: haop follow --files")
     name = sync_status.container_name(project.spec.name)
     seen: dict[str, int] = {}
@@ -144,7 +144,7 @@ _HINTS = {
 
 
 def _start(project: Project, docker: Containers, task: SyncTask, version: str) -> None:
-    synced, store = synced_mounts.active(project), f"{docker.project}_{_VOLUME}"
+    synced, store = synced_mounts.read_if_enabled(project), f"{docker.project}_{_VOLUME}"
     assert synced
     mounted = {mount.mount: mount.mount_point for mount in task.places}
     for mount in synced.places:

@@ -7,13 +7,13 @@ from dataclasses import dataclass, field, replace
 from itertools import repeat
 
 from haop.file_sync import compose_files, mass_deletion, rsync, sqlite_files
-from haop.file_sync.changes import Change, Fate, batches, folders_of
-from haop.file_sync.checksums import Suspects
+from haop.file_sync.changes import Change, Fate, batches, parent_folders
+from haop.file_sync.checksums import ChecksumCandidates
 from haop.file_sync.local_files import LocalFiles
-from haop.file_sync.protocol import BEAT_SECONDS
+from haop.file_sync.protocol import HEARTBEAT_SECONDS
 from haop.file_sync.rsync import Entry
 from haop.file_sync.store import Fact, Manifest
-from haop.system.waiting import meanwhile
+from haop.system.waiting import repeat_in_background
 
 _BATCH_BYTES, _BATCH_FILES = 2**28, 5000  # of checksums: the time limit of a batch must still notice a lost source
 _LEFT_OVER = "left over: "  # before the version of a file that the application wrote here, and the source never had
@@ -33,7 +33,7 @@ class History:
 
         A folder that is moved into the mount gets a new time, but its files do not.
         """
-        found = (local.status(each) for each in (path, *folders_of(path)) if each == path or each in deleted)
+        found = (local.status(each) for each in (path, *parent_folders(path)) if each == path or each in deleted)
         return not self.may_differ(path) and all(each and each.st_ctime < self.shared_until for each in found)
 
     def may_differ(self, path: str) -> bool:
@@ -66,7 +66,7 @@ class Comparison:
     manifest: Manifest
     note: Callable[[str], None]
 
-    def run(self, history: History, suspects: Suspects, acknowledged: Container[float]) -> Differences:
+    def run(self, history: History, suspects: ChecksumCandidates, acknowledged: Container[float]) -> Differences:
         """Return the differences from the source, and record each identical file in the manifest."""
         found, local, manifest = Differences(), self.local, self.manifest
         entries = self._list_differing(found, suspects)
@@ -75,7 +75,9 @@ class Comparison:
         entries |= {each.path: each for each in self._by_checksum(suspects.entries()) if each.has_other_checksum}
         changes = self._drop_false_edits(self._decide_fates([*entries.values()], history))
         deletions = mass_deletion.Deletions(local, manifest, self.client.options)
-        changes = deletions.hold_back(sqlite_files.grouped(changes, local, manifest), found.files, acknowledged)
+        changes = deletions.hold_back(
+            sqlite_files.group_with_journals(changes, local, manifest), found.files, acknowledged
+        )
         found.was_cleared = deletions.was_cleared
         found.held, found.held_at = sum(each.fate is Fate.HELD for each in changes), manifest.fact(Fact.HELD_AT)
         _classify(changes, found)
@@ -83,10 +85,10 @@ class Comparison:
         if not (found.files or may_be_empty) and any(each.fate is not Fate.DROPPED for each in changes):
             found.changes, found.has_other_attributes, found.is_emptied = [], False, True
         # The advice for an edit is to delete it, and such a folder may have the database in it.
-        found.edited = [path for path in found.edited if not local.surrounds_skipped(path)]
+        found.edited = [path for path in found.edited if not local.contains_skipped(path)]
         return found
 
-    def _list_differing(self, found: Differences, suspects: Suspects) -> dict[str, Entry]:
+    def _list_differing(self, found: Differences, suspects: ChecksumCandidates) -> dict[str, Entry]:
         """Return the entries that differ, by path; count the source's files, and record the identical ones."""
         entries, local = {}, self.local
 
@@ -113,7 +115,9 @@ class Comparison:
         return entries
 
     def _by_checksum(self, files: Sequence[Entry]) -> Iterator[Entry]:
-        with meanwhile(lambda: self.note("comparing checksums"), repeat(BEAT_SECONDS), name="checksums"):
+        with repeat_in_background(
+            lambda: self.note("comparing checksums"), repeat(HEARTBEAT_SECONDS), name="checksums"
+        ):
             for batch in batches(files, lambda each: each.size, _BATCH_BYTES, _BATCH_FILES):
                 for entry in self.client.compare_checksums(batch, self.local.folder):
                     self.local.require_inside(entry.path)
@@ -149,7 +153,7 @@ class Comparison:
             [each.path for each in entries if self.local.may_have_override(each.path, each.size)]
         ) as staged:
             for path, file in staged.items():
-                if compose_files.version(file.read_bytes()) == self.local.version(path):
+                if compose_files.content_hash(file.read_bytes()) == self.local.version(path):
                     equal.add(path)
         return [replace(each, fate=Fate.DROPPED) if each.entry.path in equal else each for each in changes]
 
@@ -195,12 +199,12 @@ def _classify(changes: list[Change], found: Differences) -> None:
     A file that stays also keeps the source's folder of that name out, and a file in place of its own folder.
     """
     staying = {each.entry.path for each in changes if each.fate in {Fate.STAYS, Fate.HELD}}
-    their_folders = {folder for path in staying for folder in folders_of(path)}
+    their_folders = {folder for path in staying for folder in parent_folders(path)}
     for change in changes:
         entry = change.entry
         if change.fate is Fate.HELD:
             continue
         if entry.path in staying:
             (found.added if entry.is_deleted else found.edited).append(entry.path)
-        elif staying.isdisjoint(folders_of(entry.path)) and (entry.is_folder or entry.path not in their_folders):
+        elif staying.isdisjoint(parent_folders(entry.path)) and (entry.is_folder or entry.path not in their_folders):
             found.changes.append(change)

@@ -14,30 +14,30 @@ class NoRoom(HaopError):
     """More files would take the disk space that is reserved for the database."""
 
 
-def reserve(disk_bytes: int) -> int:
+def reserved_bytes(disk_bytes: int) -> int:
     """Return the bytes to leave free: a tenth of the disk, from 1 to 10 GB, but at most a quarter of the disk.
 
-    >>> [reserve(gigabytes * 2**30) / 2**30 for gigabytes in (1, 8, 40, 500)]
+    >>> [reserved_bytes(gigabytes * 2**30) / 2**30 for gigabytes in (1, 8, 40, 500)]
     [0.25, 1.0, 4.0, 10.0]
     """
     return min(max(disk_bytes // 10, _LEAST_BYTES), _MOST_BYTES, disk_bytes // 4)
 
 
-def left(folder: Path) -> tuple[int, int]:
+def available(folder: Path) -> tuple[int, int]:
     """Return the free bytes and inodes of a folder's disk, less the reserve."""
     disk = os.statvfs(folder)
-    free = disk.f_bavail * disk.f_frsize - reserve(disk.f_blocks * disk.f_frsize)
+    free = disk.f_bavail * disk.f_frsize - reserved_bytes(disk.f_blocks * disk.f_frsize)
     if not disk.f_files:  # it has no fixed number of them
         return free, free // _BLOCK
     return free, disk.f_favail - min(disk.f_files // 10, _MOST_INODES)
 
 
-def require(folder: Path) -> None:
+def require_reserve(folder: Path) -> None:
     """Raise `NoRoom` if a folder's disk has less free space than the reserve.
 
     A file may have grown since it was listed, and the node writes, too.
     """
-    if min(left(folder)) < 0:
+    if min(available(folder)) < 0:
         raise NoRoom("the disk has no more than its reserve for the database")
 
 
@@ -46,7 +46,7 @@ class Budget:
 
     def __init__(self, mount: Path, store: Path) -> None:
         self._mount_device, self._store_device = mount.stat().st_dev, store.stat().st_dev
-        self._left = {self._mount_device: left(mount), self._store_device: left(store)}
+        self._left = {self._mount_device: available(mount), self._store_device: available(store)}
 
     def take(self, *, arriving: int | None, kept: int | None) -> bool:
         """Deduct a new file and a kept version of these sizes if both fit, and return whether they do."""

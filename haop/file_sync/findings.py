@@ -18,7 +18,7 @@ _LONG_SYNC_SECONDS = 600  # the same limit while a sync advances, as after a lar
 _MOST_NAMES = 5
 
 
-def is_old(status: FileSyncStatus, now: float) -> bool:
+def is_outdated(status: FileSyncStatus, now: float) -> bool:
     """Return whether the last complete sync is too long ago. A first sync may take as long as it advances."""
     is_advancing = not status.obstacle and now - status.advanced_at < OLD_SECONDS
     if status.copied_at is None:
@@ -26,7 +26,7 @@ def is_old(status: FileSyncStatus, now: float) -> bool:
     return now - status.copied_at > (_LONG_SYNC_SECONDS if is_advancing else OLD_SECONDS)
 
 
-def too_old(paired: Pairing, report: FilesReport) -> Finding:
+def outdated_finding(paired: Pairing, report: FilesReport) -> Finding:
     """Return the finding that the follower's files are outdated or incomplete."""
     status, follower = report.state, _follower_name(paired)
     if (age := status.age_seconds(report.at)) is None:
@@ -41,8 +41,8 @@ def too_old(paired: Pairing, report: FilesReport) -> Finding:
 def problems(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
     """Yield the findings that raise an alert, and fail `haop drill follower`."""
     status, follower = report.state, _follower_name(paired)
-    if is_old(status, report.at):
-        yield too_old(paired, report)
+    if is_outdated(status, report.at):
+        yield outdated_finding(paired, report)
     elif busy := [path for path, since in status.busy.items() if report.at - since > _LONG_SYNC_SECONDS]:
         hint = Hint(
             "write a copy beside such a file regularly, with sqlite3's .backup, for use after a promotion; "
@@ -65,7 +65,7 @@ def problems(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
         )
 
 
-def differences(status: FileSyncStatus) -> Iterator[str]:
+def promotion_warnings(status: FileSyncStatus) -> Iterator[str]:
     """Yield a promotion's warnings about the files of this machine that differ from the source's."""
     if status.edited:
         yield _edited_message(status, "this machine")
@@ -96,14 +96,16 @@ def notes(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
         yield Finding(code="files-emptied", severity=Severity.INFO, message=message)
     if status.cleared:
         message = (
-            f"most files of {listed(status.cleared, len(status.cleared))} were deleted; {follower} keeps them for "
+            f"most files of {abridged_list(status.cleared, len(status.cleared))} were deleted; "
+            f"{follower} keeps them for "
             f"{KEPT_DAYS} days in {printable(report.container)}:/store/kept"
         )
         yield Finding(code="files-cleared", severity=Severity.INFO, message=message)
     if status.set_aside:
         container, folder = printable(report.container), printable(status.set_aside[0])
         message = (
-            f"files that only {follower} had were set aside in {listed(status.set_aside, len(status.set_aside))}; "
+            f"files that only {follower} had were set aside in "
+            f"{abridged_list(status.set_aside, len(status.set_aside))}; "
             f"on {follower}, get a folder with: docker cp {quote(f'{container}:{folder}')} ~/ ; "
             f"then delete it: docker exec {quote(container)} rm -r {quote(folder)}"
         )
@@ -111,12 +113,14 @@ def notes(paired: Pairing, report: FilesReport) -> Iterator[Finding]:
 
 
 def _edited_message(status: FileSyncStatus, machine: str) -> str:
-    return f"files that were changed or added on {machine} are kept: {listed(status.edited, status.edited_count)}"
+    return (
+        f"files that were changed or added on {machine} are kept: {abridged_list(status.edited, status.edited_count)}"
+    )
 
 
 def _emptied_message(status: FileSyncStatus, machine: str) -> str | None:
     names = [name for name in status.emptied if name not in {each.place for each in status.held}]
-    mounts = listed(names, len(names))
+    mounts = abridged_list(names, len(names))
     return f"{machine} keeps the files of places that are empty or missing on the source: {mounts}" if mounts else None
 
 
@@ -130,7 +134,7 @@ def _held_message(status: FileSyncStatus, machine: str) -> str:
 
 
 def _busy_message(paths: Sequence[str], machine: str) -> str:
-    return f"{machine} has no exact copy of SQLite files that change too fast: {listed(paths, len(paths))}"
+    return f"{machine} has no exact copy of SQLite files that change too fast: {abridged_list(paths, len(paths))}"
 
 
 def _outdated_hint(paired: Pairing, report: FilesReport) -> str:
@@ -166,7 +170,7 @@ def _follower_name(paired: Pairing) -> str:
     return "this follower" if paired.stage is Stage.FOLLOWER else f"the follower {paired.peer}"
 
 
-def listed(names: Sequence[str], count: int) -> str:
+def abridged_list(names: Sequence[str], count: int) -> str:
     """Join the first few names for display, and say how many more of `count` there are."""
     shown = names[:_MOST_NAMES]
     text = ", ".join(map(printable, shown))

@@ -42,7 +42,7 @@ class LocalFiles:
         if is_skipped or {"", ".", ".."} & set(path.split("/")):
             raise HaopError(f"the source has offered a path outside it: {path}")
 
-    def surrounds_skipped(self, path: str) -> bool:
+    def contains_skipped(self, path: str) -> bool:
         """Return whether this folder has the database or another mount in it."""
         return any(each.startswith(f"{path}/") and self.status(each) for each in self._mount.skipped)
 
@@ -91,5 +91,5 @@ class LocalFiles:
         if stat.S_ISDIR(found.st_mode):
             return rsync.FOLDER
         if self.may_have_override(path, found.st_size) and (text := self.text(path)) is not None:
-            return compose_files.version(text)
+            return compose_files.content_hash(text)
         return f"{found.st_size} {rsync.modified(found)}"

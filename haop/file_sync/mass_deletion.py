@@ -38,7 +38,7 @@ class Deletions:
         if released:
             self._release([deleted[path] for path in released])
         lost = self._update_peak(remaining + len(further)) - remaining
-        if further and is_most(lost, remaining):
+        if further and is_mass_deletion(lost, remaining):
             if self._is_cache(further.values()):
                 self._record_clearing()
             else:
@@ -98,10 +98,10 @@ class Deletions:
         self._manifest.set_fact(Fact.PEAK_FILES, 0)
 
 
-def is_most(lost: int, remaining: int) -> bool:
+def is_mass_deletion(lost: int, remaining: int) -> bool:
     """Return whether a mount has lost so many files that the operator must be asked.
 
-    >>> [is_most(*each) for each in ((200, 199), (200, 200), (9, 1), (2, 0), (1, 0))]
+    >>> [is_mass_deletion(*each) for each in ((200, 199), (200, 200), (9, 1), (2, 0), (1, 0))]
     [True, False, False, True, False]
     """
     return lost > remaining and lost >= (_FEW_FILES if remaining else 2)

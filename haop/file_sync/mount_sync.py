@@ -12,14 +12,14 @@ from pathlib import Path
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.errors import HaopError
 from haop.file_sync import compose_files, disk_space, rsync, sqlite_files
-from haop.file_sync.changes import Change, Fate, batches, folders_of
-from haop.file_sync.checksums import Suspects
+from haop.file_sync.changes import Change, Fate, batches, parent_folders
+from haop.file_sync.checksums import ChecksumCandidates
 from haop.file_sync.differences import Comparison, Differences, History
 from haop.file_sync.local_files import LocalFiles
-from haop.file_sync.protocol import BEAT_SECONDS, PARTIAL, ContainerMount, SourceDaemon, SyncTask
+from haop.file_sync.protocol import HEARTBEAT_SECONDS, PARTIAL, ContainerMount, SourceDaemon, SyncTask
 from haop.file_sync.store import KEPT, SET_ASIDE, Manifest, Store
 from haop.model.text import size
-from haop.system.waiting import meanwhile
+from haop.system.waiting import repeat_in_background
 
 # An edit is noticed between batches, so each should take only seconds.
 _BATCH_BYTES, _BATCH_FILES = 2**26, 5000
@@ -75,7 +75,7 @@ class MountSync:
         with self._store.manifest(self._mount.location, self._task.served_since) as manifest:
             if name == COMPOSE_FOLDER and manifest.version(self._local.override_file):
                 self._local.require_project()
-            suspects = Suspects(manifest, daemon.at, is_last=is_last)
+            suspects = ChecksumCandidates(manifest, daemon.at, is_last=is_last)
             comparison = Comparison(client, self._local, manifest, lambda work: self._on_progress(f"{name}: {work}"))
             self.found = comparison.run(self._history(daemon), suspects, daemon.acknowledged)
             manifest.commit()
@@ -140,7 +140,7 @@ class MountSync:
             if entry.size > compose_files.LARGEST_BYTES and manifest.begin_daily_attempt(entry.path):
                 # The caller reports the lack of room.
                 with suppress(HaopError), self._staged([entry.path], client, manifest, "--compress") as staged:
-                    disk_space.require(self._local.folder)
+                    disk_space.require_reserve(self._local.folder)
                     if staged and not self._local.status(entry.path):
                         manifest.expect(staged)
                         self._local.move_in(staged[entry.path], entry.path)
@@ -154,7 +154,7 @@ class MountSync:
         """Write this machine's override into a staged file; return False if only the override differed."""
         source_text, local_text, wanted = file.read_bytes(), self._local.text(path), file.stat()
         recorded = self._task.lines.encode() if path == self._local.override_file else b""
-        text = compose_files.merged(source_text, local_text or b"", recorded)
+        text = compose_files.with_local_override(source_text, local_text or b"", recorded)
         if text == source_text:
             return True
         file.write_bytes(text)
@@ -169,7 +169,7 @@ class MountSync:
         arriving = {each.entry.path: each for each in changes if not each.entry.is_deleted}
         deleted = [each for each in changes if each.entry.path not in arriving]
         files = {path for path, change in arriving.items() if not change.entry.is_folder}
-        in_the_way = [each for each in deleted if not files.isdisjoint(folders_of(each.entry.path))]
+        in_the_way = [each for each in deleted if not files.isdisjoint(parent_folders(each.entry.path))]
         self._wanted_bytes = sum(arriving[path].entry.size for path in files)
         self._delete(in_the_way, manifest)
         for batch in _batches(arriving.values()):
@@ -194,7 +194,7 @@ class MountSync:
 
         An undamaged copy of a changing file is better than none, but may have half a transaction: it is reported.
         """
-        new = sqlite_files.among_new(batch, self._local)
+        new = sqlite_files.new_databases(batch, self._local)
         due = [each for each in batch if each.is_database] + new
         for _ in range(_DATABASE_ATTEMPTS):
             due = due and self._fetch_databases(due, client, manifest, exact=True)
@@ -216,7 +216,9 @@ class MountSync:
             fetched = {each.entry.path: each for each in batch if each.entry.path in staged}
             # While a database file does not change, its journals of any moment fit.
             unchanged = {each.path for each in client.compare_files(fetched, self._staging) if each.has_same_content}
-            with meanwhile(lambda: self._on_progress("checking SQLite files"), repeat(BEAT_SECONDS), name="check"):
+            with repeat_in_background(
+                lambda: self._on_progress("checking SQLite files"), repeat(HEARTBEAT_SECONDS), name="check"
+            ):
                 intact = {
                     path
                     for path in fetched
@@ -239,7 +241,7 @@ class MountSync:
             self._staging.mkdir()
             client.fetch(paths, self._staging, self._partial, self._report_fetched, *options)
             rsync.flush(self._partial)
-            yield rsync.arrived(paths, self._staging) if len(client.failures) == failures else {}
+            yield rsync.fetched_files(paths, self._staging) if len(client.failures) == failures else {}
         finally:
             self._finish(manifest)
 
@@ -252,7 +254,7 @@ class MountSync:
         return unedited
 
     def _report_fetched(self, done: int) -> None:
-        disk_space.require(self._local.folder)
+        disk_space.require_reserve(self._local.folder)
         self._on_progress(f"{self._mount.name}: {size(self._fetched_bytes + done)} of {size(self._wanted_bytes)}")
 
     def _save_old_versions(self, changes: Sequence[Change]) -> None:
@@ -262,7 +264,7 @@ class MountSync:
             rsync.copy(paths, self._local.folder, target, self._store.folder, self._report_kept)
 
     def _report_kept(self, done: int) -> None:
-        disk_space.require(self._store.folder)
+        disk_space.require_reserve(self._store.folder)
         self._on_progress(f"{self._mount.name}: kept {size(done)} of earlier versions")
 
     def _delete(self, changes: Iterable[Change], manifest: Manifest) -> None:
@@ -289,7 +291,7 @@ class MountSync:
 
 
 def _files_of(change: Change) -> list[str]:
-    return sqlite_files.files_of(change.entry.path) if change.is_database else [change.entry.path]
+    return sqlite_files.with_journals(change.entry.path) if change.is_database else [change.entry.path]
 
 
 def _force_options(changes: Iterable[Change]) -> list[str]:
@@ -317,7 +319,7 @@ def _split_by_space(
             chosen.append(replace(change, fate=fate))
         else:
             refused[entry.path] = change
-    return [each for each in chosen if refused.keys().isdisjoint(folders_of(each.entry.path))], [*refused.values()]
+    return [each for each in chosen if refused.keys().isdisjoint(parent_folders(each.entry.path))], [*refused.values()]
 
 
 def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:

@@ -10,14 +10,14 @@ from pathlib import Path
 
 from haop.application import override_file, path_origins, without_override
 from haop.application.data_mounts import DataMount
-from haop.application.declared import DeclaredMount, Site
+from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.file_sync import disk_space, private_parents, recording
-from haop.file_sync.findings import listed
+from haop.file_sync.findings import abridged_list
 from haop.file_sync.records import SyncedMounts
 from haop.file_sync.sizes import Size, nearest_visible
 from haop.file_sync.survey import Survey
@@ -54,7 +54,7 @@ class SyncPlan:
         return self.record.includes(path)
 
 
-def make(
+def plan_sync(
     survey: Survey,
     override: Override,
     limits: MountLimits,
@@ -77,7 +77,7 @@ def make(
         shares_engine: whether the source runs on this machine's Docker.
         adds_mounts: whether mounts that `earlier` lacks are copied, too. The source alone must not decide that.
     """
-    site, own = Site.of(override.project), _local_sources(override)
+    site, own = ComposeLocation.of(override.project), _local_sources(override)
     taken = {each.location: "the same place on both machines" for each in survey.places if shares_engine}
     found, omitted, declined = [], dict(survey.omitted), {}
     for each in survey.places:
@@ -122,7 +122,7 @@ def require_disk(plan: SyncPlan, docker_root: str, clone: Mapping[str, int]) -> 
     for disk_needs in by_disk.values():
         path = disk_needs[-1][0]
         total, _, free = shutil.disk_usage(nearest_visible(path))
-        if free < (needed := sum(count for _, count in disk_needs) + disk_space.reserve(total)):
+        if free < (needed := sum(count for _, count in disk_needs) + disk_space.reserved_bytes(total)):
             message = (
                 f"with the application's files, the disk of {path} needs {size(needed)}, and has {size(free)} free"
             )
@@ -157,17 +157,17 @@ def describe(plan: SyncPlan) -> Iterator[str]:
     yield "never copied: PostgreSQL's data, haop's folder and backups, sockets, system paths, a home's hidden files"
     yield f"replaced and deleted files are kept here for {KEPT_DAYS} days, with a few versions of a file for each day"
     if databases := [f"{name}/{path}" for name in plan.chosen for path in plan.sizes[name].sqlite_files]:
-        yield f"SQLite files, each copied together with its journals: {listed(databases, len(databases))}"
+        yield f"SQLite files, each copied together with its journals: {abridged_list(databases, len(databases))}"
     yield "files are copied while in use, so those of another database, such as Redis, may be inconsistent"
-    for mount in private_parents.exposed(plan.survey, plan.record):
+    for mount in private_parents.exposed_mounts(plan.survey, plan.record):
         yield f"unlike on the source, all users can reach {mount.location}; to prevent that, close a folder above it"
     if plan.survey.images:
         yield f"get the images of {', '.join(each.service for each in plan.survey.images)}"
 
 
-def verify(plan: SyncPlan, override: Override, limits: MountLimits) -> None:
+def verify_mounts(plan: SyncPlan, override: Override, limits: MountLimits) -> None:
     """Raise `HaopError` unless Compose, reading the synced files, would mount the synced locations."""
-    site = Site.of(override.project)
+    site = ComposeLocation.of(override.project)
     try:
         stack = without_override.declarations(override)
     except CommandFailed as error:
@@ -204,7 +204,7 @@ def _key(mount: DeclaredMount) -> tuple[str, str]:
     return mount.service, mount.target
 
 
-def _location(found: DataMount, own: Mapping[tuple[str, str], str], site: Site, limits: MountLimits) -> str:
+def _location(found: DataMount, own: Mapping[tuple[str, str], str], site: ComposeLocation, limits: MountLimits) -> str:
     source = own.get(_key(found.mount), found.mount.source)
     if source == found.mount.source and source.startswith("./") and not os.path.lexists(site.locate(source)):
         source = found.leads_to

@@ -18,7 +18,7 @@ def create(survey: Survey, record: SyncedMounts, image: str) -> None:
             file_workers.create_private_folder(Containers("", None), image, str(parent), record.user, record.group)
 
 
-def exposed(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:
+def exposed_mounts(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:
     """Return the source's private mounts whose parent folders exist on this machine, and are open to all users.
 
     haop does not change existing folders.

@@ -12,16 +12,16 @@ from typing import Self
 
 from haop.file_sync import sync_status
 
-LAST = "last-"  # begins the token in `SYNC_REQUEST` if a promotion follows the sync
+LAST_SYNC_PREFIX = "last-"  # begins the token in `SYNC_REQUEST` if a promotion follows the sync
 DAEMON_PORT = 8873  # on the loopback interface of the source's link
-BEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0
+HEARTBEAT_SECONDS, SILENT_SECONDS = 5.0, 30.0
 STORE = "/store"  # the follower's volume for kept files
 TASK = "task.json"  # in it
 PARTIAL = ".haop-partial"  # in a mount on the follower, while files arrive
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Module:
+class RsyncModule:
     """A mount as a module of the source's rsync daemon."""
 
     index: int
@@ -29,7 +29,7 @@ class Module:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Inherited:
+class InheritedFiles:
     """What the source had of the other machine's files when it was promoted."""
 
     term: int
@@ -60,8 +60,8 @@ class SourceDaemon:
     at: float
     user: int  # its operator
     group: int
-    modules: Mapping[str, Module | None]  # by the names of the mounts; None: the source excludes it
-    inherited: Inherited | None = None
+    modules: Mapping[str, RsyncModule | None]  # by the names of the mounts; None: the source excludes it
+    inherited: InheritedFiles | None = None
     acknowledged: tuple[float, ...] = ()  # the times of held deletions that may be carried out
 
 

@@ -17,7 +17,7 @@ from haop.file_sync import sync_status, tunnel
 from haop.file_sync.differences import Differences
 from haop.file_sync.disk_space import NoRoom
 from haop.file_sync.mount_sync import MountSync
-from haop.file_sync.protocol import LAST, STORE, TASK, SourceDaemon, SyncTask
+from haop.file_sync.protocol import LAST_SYNC_PREFIX, STORE, TASK, SourceDaemon, SyncTask
 from haop.file_sync.records import SYNC_REQUEST
 from haop.file_sync.store import Store
 from haop.model.application_report import HeldDeletion, Obstacle
@@ -40,13 +40,13 @@ class Receiver:
 
     def __init__(self, task: SyncTask, records: Path, store: Store) -> None:
         self._task, self._records, self._store = task, records, store
-        self._state = sync_status.resumed(records, task.term)
+        self._state = sync_status.read_or_new(records, task.term)
         self._noted_at = 0.0
 
     def run(self, certificate: str) -> None:
         """Sync repeatedly, until the container is due for a restart or the pairing has changed."""
         peer, end = Endpoint(self._task.host, self._task.port), time.monotonic() + _LIFE_SECONDS
-        url = tunnel.start(peer, channel.tls(self._records, certificate, is_server=False))
+        url = tunnel.start(peer, channel.tls_context(self._records, certificate, is_server=False))
         for mount in self._task.places:
             with suppress(HaopError, OSError):  # the sync reports it
                 MountSync(self._task, mount, self._store, self._report_progress).recover()
@@ -55,8 +55,13 @@ class Receiver:
             if time.monotonic() > end and request == self._state.answered:
                 return
             try:
-                with tunnel.daemon(self._records, peer) as daemon:
-                    self.sync(url, daemon, begun, is_last=request.startswith(LAST) and request != self._state.answered)
+                with tunnel.open_source_daemon(self._records, peer) as daemon:
+                    self.sync(
+                        url,
+                        daemon,
+                        begun,
+                        is_last=request.startswith(LAST_SYNC_PREFIX) and request != self._state.answered,
+                    )
             except HaopError as error:
                 self._publish(obstacle=Obstacle.SOURCE, problem=error.message)
             self._publish(answered=request, work="", set_aside=self._store.set_aside())

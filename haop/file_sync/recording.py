@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from haop.application import mount_limits
-from haop.application.declared import DeclaredMount, Site
+from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits
 from haop.application.relocation import moved_path
 from haop.errors import Refused
@@ -17,7 +17,7 @@ from haop.project import Project
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 
 
-def synced_mount(mount: DeclaredMount, location: str, site: Site, *, maps_operator: bool) -> SyncedMount:
+def synced_mount(mount: DeclaredMount, location: str, site: ComposeLocation, *, maps_operator: bool) -> SyncedMount:
     """Return the record of a declared mount at a location, with Compose's labels if it is the project's volume."""
     if location.startswith("/"):
         return SyncedMount(name=mount.name, location=location, maps_operator=maps_operator)
@@ -35,7 +35,7 @@ def new_record(
     """Return a record of the chosen mounts, in which the other mounts inside them are private."""
     taken = tuple(each for each in found if each.name in chosen)
     locations = [each.location for each in taken]
-    private = limits.private(locations) | mount_limits.inside((each.location for each in found), locations)
+    private = limits.private(locations) | mount_limits.paths_inside((each.location for each in found), locations)
     return SyncedMounts(
         places=taken,
         user=os.geteuid(),
@@ -60,7 +60,7 @@ def source_record(
     adoption = survey.completed_adoption(project)
     if not (found and adoption and adoption.override) or chosen.keys() - {each.mount.name for each in found.places}:
         raise Refused("its application has changed since the plan; repeat the command")
-    site = Site.of(adoption.override.project)
+    site = ComposeLocation.of(adoption.override.project)
     offered = [
         synced_mount(each.mount, each.location, site, maps_operator=chosen.get(each.mount.name, False))
         for each in found.places

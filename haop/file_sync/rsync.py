@@ -136,8 +136,8 @@ class Client:
         shutil.rmtree(folder, ignore_errors=True)  # of a sync that was killed
         folder.mkdir()
         try:
-            self.fetch(paths, folder, folder, lambda _done: disk_space.require(folder))
-            yield arrived(paths, folder)
+            self.fetch(paths, folder, folder, lambda _done: disk_space.require_reserve(folder))
+            yield fetched_files(paths, folder)
         finally:
             shutil.rmtree(folder)
 
@@ -190,7 +190,7 @@ class Client:
                 raise HaopError(reason) from error
 
 
-def arrived(paths: Collection[str], folder: Path) -> dict[str, Path]:
+def fetched_files(paths: Collection[str], folder: Path) -> dict[str, Path]:
     """Return the regular files that a fetch of these paths has put into an empty folder."""
     files = {path: folder / path for path in paths}
     return {path: file for path, file in files.items() if os.path.isfile(file) and file.resolve() == file}  # noqa: PTH113 - it never raises

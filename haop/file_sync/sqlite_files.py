@@ -20,12 +20,12 @@ _HEADER = b"SQLite format 3\0"
 _LEAST_PAGE = 512
 
 
-def files_of(database: str) -> list[str]:
+def with_journals(database: str) -> list[str]:
     """Return the path of a database, and then the paths that its journals would have."""
     return [database, *(database + suffix for suffix in _JOURNALS)]
 
 
-def grouped(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) -> list[Change]:
+def group_with_journals(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) -> list[Change]:
     """Return the changes, with one fate for each database and its journals."""
     by_path = {each.entry.path: each for each in changes}
     journals: dict[str, list[Change]] = defaultdict(list)
@@ -50,7 +50,7 @@ def grouped(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) ->
     return result
 
 
-def among_new(changes: Sequence[Change], local: LocalFiles) -> list[Change]:
+def new_databases(changes: Sequence[Change], local: LocalFiles) -> list[Change]:
     """Return a change for each SQLite database that has just arrived as a plain file.
 
     Only the content shows that a new file is a database.
@@ -73,10 +73,10 @@ def install(database: str, staged: Mapping[str, Path], local: LocalFiles) -> Non
     """Replace a database and its journals with the staged files. No moment has a journal beside another database."""
     handler = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a promotion may stop this container
     try:
-        for journal in files_of(database)[1:]:
+        for journal in with_journals(database)[1:]:
             if local.is_file(journal):
                 (local.folder / journal).unlink()
-        for path in files_of(database):
+        for path in with_journals(database):
             if path in staged:
                 local.move_in(staged[path], path)
     finally:
@@ -127,7 +127,7 @@ def _combine_changes(
         return
     flags = next((each.entry.change for each in members if each.entry.has_other_checksum), ">f.st......")
     entry = Entry(path, flags, sum(each.entry.size for each in members), "")
-    present_size = sum(found.st_size for each in files_of(path) if (found := local.status(each)))
+    present_size = sum(found.st_size for each in with_journals(path) if (found := local.status(each)))
     yield Change(
         entry,
         fate,

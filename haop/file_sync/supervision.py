@@ -22,8 +22,8 @@ from haop.file_sync.protocol import (
     DAEMON_PORT,
     SILENT_SECONDS,
     ContainerMount,
-    Inherited,
-    Module,
+    InheritedFiles,
+    RsyncModule,
     SourceDaemon,
     SyncTask,
 )
@@ -55,8 +55,8 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
         listener.settimeout(_PAUSE_SECONDS)
         while not until.is_set():
             with tolerated("the application's files are not copied", HaopError, OSError):
-                containers.note_role(project)
-                task = containers.task_of(project)
+                containers.record_term_as_source(project)
+                task = containers.receiver_task(project)
                 # Only for a reason: a command may have newer settings than this guard.
                 if applied != [task] or (task and not file_workers.running_version(docker, name)):
                     containers.reconcile(cluster)
@@ -74,12 +74,12 @@ def _serve(cluster: Cluster, connection: socket.socket, listener: socket.socket)
     """
     with connection, suppress(OSError):
         try:
-            connection.sendall(channel.line(asdict(_start_daemon(cluster))))
+            connection.sendall(channel.encode_line(asdict(_start_daemon(cluster))))
             while select.select([connection, listener], [], [], SILENT_SECONDS)[0] == [connection]:
                 if not connection.recv(1024):
                     break
         except HaopError as error:
-            connection.sendall(channel.line(channel.refusal(error)))
+            connection.sendall(channel.encode_line(channel.refusal(error)))
         finally:
             temporary.remove(cluster.runtime.containers(LINK).client, _daemon_name(cluster))
 
@@ -88,9 +88,9 @@ def _start_daemon(cluster: Cluster) -> SourceDaemon:
     project, docker = cluster.project, cluster.runtime.containers(LINK)
     if pairing.stage_of(project.records) not in {Stage.SOURCE, Stage.YIELDED}:
         raise Refused("the other machine does not take the writes")
-    if not (synced := synced_mounts.active(project)):
+    if not (synced := synced_mounts.read_if_enabled(project)):
         raise Refused("the copy is off on the source")
-    mounts = container_mounts.current(project, synced)
+    mounts = container_mounts.for_project(project, synced)
     # A volume by its folder: `docker compose down --volumes` could not remove one that a container has by its name.
     folders = {}
     for mount in mounts:
@@ -102,14 +102,14 @@ def _start_daemon(cluster: Cluster) -> SourceDaemon:
         existing = {path: at for path, at in folders.items() if file_workers.has_folder(docker, image()["image"], path)}
         _create_daemon(cluster, docker, mounts, existing)
     file_workers.start(docker, _daemon_name(cluster))
-    modules: dict[str, Module | None] = {mount.name: None for mount in synced.places}
-    modules |= {mount.name: Module(index=index, hidden=mount.hidden) for index, mount in enumerate(mounts)}
+    modules: dict[str, RsyncModule | None] = {mount.name: None for mount in synced.places}
+    modules |= {mount.name: RsyncModule(index=index, hidden=mount.hidden) for index, mount in enumerate(mounts)}
     return SourceDaemon(
         at=time.time(),
         user=synced.user,
         group=synced.group,
         modules=modules,
-        inherited=Inherited.of(project.records),
+        inherited=InheritedFiles.of(project.records),
         acknowledged=sync_status.acknowledged(project.records),
     )
 

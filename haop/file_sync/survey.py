@@ -10,7 +10,7 @@ from typing import Any
 from haop.application import data_mounts, images, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_mounts import SERVICE, DataMount
-from haop.application.declared import DeclaredMount, Site
+from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.images import ServiceImage
 from haop.application.mount_limits import MountLimits
 from haop.backup.config import archives
@@ -58,11 +58,11 @@ def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
         return Survey(problem=error.message)
     except (OSError, UnicodeError) as error:
         return Survey(problem=str(error))
-    docker, site = Containers("", None), Site.of(override.project)
+    docker, site = Containers("", None), ComposeLocation.of(override.project)
     containers = [
         each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != override.service
     ]
-    mounts, omitted = data_mounts.find(stack, site, limits(project.root, project.spec, adoption), containers)
+    mounts, omitted = data_mounts.classify_mounts(stack, site, limits(project.root, project.spec, adoption), containers)
     found = Survey(project=stack.project, places=mounts, omitted=omitted, exclude=_exclude(project))
     if only_mounts:
         return found
@@ -70,7 +70,7 @@ def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
     for name, service in stack.services.items():
         of_service = [each for each in containers if each["Labels"].get(SERVICE) == name]
         users[name] = tuple(sorted({*_users(docker, service, of_service)}))
-        image = images.find(docker, site.named(service["image"]))
+        image = images.first_local_image(docker, site.named(service["image"]))
         if image or not service.get("profiles"):
             used.append(ServiceImage(service=name, name=service["image"], is_built="build" in service, theirs=image))
     of_database = tuple(each for each in stack.mounts if each.service == override.service)
@@ -89,7 +89,7 @@ def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimi
     """Return what is never synced from or to the adopted cluster in the folder `root`, which need not exist yet."""
     assert adoption.override
     repositories = [each.repository for each in archives((spec.whole or spec).sidecars).values()]
-    return mount_limits.examine(
+    return mount_limits.detect_limits(
         root, spec, adoption.override.project, data_volume=adoption.taken.volume, repositories=repositories
     )
 

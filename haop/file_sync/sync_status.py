@@ -21,15 +21,15 @@ def read(records: Path) -> FileSyncStatus | None:
     return SYNC_STATUS.read_if_intact(records)
 
 
-def of_term(records: Path, term: int) -> FileSyncStatus | None:
+def read_for_term(records: Path, term: int) -> FileSyncStatus | None:
     """Return the stored status of the file sync if it belongs to this term, or else None."""
     status = read(records)
     return status if status and status.term == term else None
 
 
-def resumed(records: Path, term: int) -> FileSyncStatus:
+def read_or_new(records: Path, term: int) -> FileSyncStatus:
     """Return the stored status of this term, or else a new status."""
-    return of_term(records, term) or FileSyncStatus(term=term, since=time.time())
+    return read_for_term(records, term) or FileSyncStatus(term=term, since=time.time())
 
 
 def write(records: Path, status: FileSyncStatus) -> None:

@@ -7,7 +7,7 @@ from haop.project import Project
 KEPT_DAYS = 7  # for which the follower keeps a replaced or deleted file
 
 
-def active(project: Project) -> SyncedMounts | None:
+def read_if_enabled(project: Project) -> SyncedMounts | None:
     """Return the record of synced mounts; None unless the file sync is on for this cluster."""
     link = link_of(project.spec)
     return SYNCED_MOUNTS.read(project) if link and link.files else None

@@ -9,13 +9,13 @@ from pathlib import Path
 from threading import Thread
 
 from haop.errors import ConnectionFailed
-from haop.file_sync.protocol import BEAT_SECONDS, SILENT_SECONDS, SourceDaemon
+from haop.file_sync.protocol import HEARTBEAT_SECONDS, SILENT_SECONDS, SourceDaemon
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.relay import CHUNK, relay
 from haop.state.record import converted
-from haop.system.waiting import meanwhile
+from haop.system.waiting import repeat_in_background
 
 
 def start(peer: Endpoint, tls: ssl.SSLContext) -> str:
@@ -25,7 +25,7 @@ def start(peer: Endpoint, tls: ssl.SSLContext) -> str:
         with closing(writer), suppress(OSError):  # rsync reports it
             connecting = asyncio.open_connection(peer.host, peer.port, ssl=tls, limit=CHUNK)
             far_reader, far_writer = await asyncio.wait_for(connecting, SILENT_SECONDS)
-            far_writer.write(channel.line({"ask": "rsync"}))
+            far_writer.write(channel.encode_line({"ask": "rsync"}))
             await relay((reader, far_writer), (far_reader, writer))
 
     loop = asyncio.new_event_loop()
@@ -35,7 +35,7 @@ def start(peer: Endpoint, tls: ssl.SSLContext) -> str:
 
 
 @contextmanager
-def daemon(records: Path, peer: Endpoint) -> Iterator[SourceDaemon]:
+def open_source_daemon(records: Path, peer: Endpoint) -> Iterator[SourceDaemon]:
     """Have the source run its rsync daemon during the block. Raises the errors of `channel.ask`."""
     with channel.session(records, peer, {"ask": "files"}, 2 * SILENT_SECONDS) as (link, answer):
 
@@ -47,5 +47,5 @@ def daemon(records: Path, peer: Endpoint) -> Iterator[SourceDaemon]:
             source_daemon = converted(answer, SourceDaemon)
         except ValueError as error:
             raise ConnectionFailed("the two machines have different versions of haop") from error
-        with meanwhile(beat, repeat(BEAT_SECONDS), name="beat"):
+        with repeat_in_background(beat, repeat(HEARTBEAT_SECONDS), name="beat"):
             yield source_daemon

@@ -24,14 +24,14 @@ def apply_rename(cluster: Cluster, progress: Progress) -> Cluster:
 
 def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Return the findings about the adopted service that apply to a follower."""
-    return (each for each in findings.findings(cluster, status) if each.code != "clients-outdated")
+    return (each for each in findings.service_findings(cluster, status) if each.code != "clients-outdated")
 
 
 def record_passwords(cluster: Cluster, verifiers: Mapping[str, str], earlier: Mapping[str, Sequence[str]]) -> None:
-    """Record which passwords the application has in the promoted data; see `passwords.after_promotion`."""
-    passwords.after_promotion(cluster, verifiers, earlier)
+    """Record which passwords the application has in the promoted data; see `passwords.rebuild_records`."""
+    passwords.rebuild_records(cluster, verifiers, earlier)
 
 
 def set_new_passwords(cluster: Cluster) -> None:
     """Set the passwords that the operator has changed in `.env`, if the application has them, too."""
-    passwords.set_new(cluster)
+    passwords.set_changed_passwords(cluster)

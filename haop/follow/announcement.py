@@ -12,20 +12,20 @@ from haop.state.core.runtimes import METRICS_FOLDER
 _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
 
 
-def renew(project: Project) -> None:
+def announce_work(project: Project) -> None:
     """Record this machine's planned work for the link, and announce an expected restart to the notifier."""
     records = project.records
     if work := _current_work(project):
-        planned_work.note(records, work)
-    elif planned_work.noted(records) not in {None, PROMOTE}:  # after a promotion the other machine needs a moment
-        contact = pairing.contact(records)
+        planned_work.write(records, work)
+    elif planned_work.read(records) not in {None, PROMOTE}:  # after a promotion the other machine needs a moment
+        contact = pairing.read_contact(records)
         if contact and contact.own.position:
-            planned_work.note(records, None)
-    if planned_work.running_command(project) in _RESTART_THE_GUARD or expected.of(project).rebuilding:
+            planned_work.write(records, None)
+    if planned_work.running_command(project) in _RESTART_THE_GUARD or expected.of_planned_work(project).rebuilding:
         planned_stop.announce_restart(METRICS_FOLDER.path(records))
 
 
-def of_new_role(project: Project, paired: Pairing) -> None:
+def record_hand_over(project: Project, paired: Pairing) -> None:
     """Record a lossless hand-over in the former source's audit trail, unless `haop follow` has changed the role."""
     if paired.stage is Stage.FOLLOWER and not paired.divergence and planned_work.running_command(project) != "follow":
         record(project, "guard handed over", f"haop promote was run on {paired.peer}, which has every commit")
@@ -36,6 +36,6 @@ def _current_work(project: Project) -> str | None:
         return PROMOTE
     if application_stack.stopped_at(project):
         return STACK_STOPPED
-    if command := guard_hold.command(project):
+    if command := guard_hold.holding_command(project):
         return command.partition(" ")[0]
     return NODES_STOPPED if guard_hold.down_since(project) else None

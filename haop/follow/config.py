@@ -7,7 +7,7 @@ from typing import ClassVar
 
 from haop.file_sync import sync_status
 from haop.guard.config import image
-from haop.model.authentication import admin_of
+from haop.model.authentication import admin_credentials
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.sidecar import SidecarContext
 from haop.model.service import Service
@@ -35,7 +35,7 @@ class Link(LinkSettings):
 
         It has `haop.toml` and `.env` for the other machine, which must be able to go on without this one.
         """
-        user, password = admin_of(context.secrets)
+        user, password = admin_credentials(context.secrets)
         files = {name: context.text_of(name) for name in (CONFIG, ENV)}
         settings = {"nodes": context.nodes, "user": user, "password": password, "files": files}
         if self.files:

@@ -15,9 +15,9 @@ from haop.state.core.operations import SALVAGE
 from haop.state.core.pairing import Divergence, Pairing, Position, Stage
 
 
-def successor(project: Project) -> Position | None:
+def peer_primary(project: Project) -> Position | None:
     """Return the WAL position of the other machine's primary; None until its link has reported one."""
-    peer_state = (contact := pairing.contact(project.records)) and contact.theirs
+    peer_state = (contact := pairing.read_contact(project.records)) and contact.theirs
     return peer_state.position if peer_state and peer_state.stage is Stage.SOURCE else None
 
 
@@ -59,15 +59,15 @@ def save_wal(cluster: Cluster, paired: Pairing, primary: Position) -> Divergence
     return found
 
 
-def take_report(project: Project, paired: Pairing) -> Divergence | None:
+def record_peer_divergence(project: Project, paired: Pairing) -> Divergence | None:
     """Replace the promoted machine's loss of unknown extent by the divergence that the demoted machine reports.
 
     Returns that divergence; None until it is reported.
     """
-    peer_state = (contact := pairing.contact(project.records)) and contact.theirs
+    peer_state = (contact := pairing.read_contact(project.records)) and contact.theirs
     if not (peer_state and peer_state.term == paired.term and (found := peer_state.divergence)):
         return None
-    losses.withdraw(project, paired.peer)
+    losses.withdraw_unmeasured(project, paired.peer)
     if found.is_loss:
         losses.add(project, _loss(found, paired.peer, "this machine", f"{found.kept} on {paired.peer}"))
     pairing.update(project.records, lambda each: replace(each, awaits_divergence=False))

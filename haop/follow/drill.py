@@ -29,7 +29,7 @@ _DISK_FACTOR = 1.2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Proof:
+class FollowerDrillResult:
     """The result of the drill."""
 
     problem: str | None = None  # of the database
@@ -50,7 +50,7 @@ class Proof:
         return self.problem
 
 
-def run(cluster: Cluster, progress: Progress) -> Proof:
+def run(cluster: Cluster, progress: Progress) -> FollowerDrillResult:
     """Promote a throwaway clone of the follower, read all its tables, and check the application.
 
     The follower is only read, and the source need not answer.
@@ -70,7 +70,7 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
         raise Refused("this cluster is no follower", hint=hint)
     if not (standbys := cluster.engine.observe().standbys):
         raise NoPrimary("drill not run: the follower's server does not answer", hint=only_up())
-    name, contact, begun = standbys[0].name, pairing.contact(project.records), time.time()
+    name, contact, begun = standbys[0].name, pairing.read_contact(project.records), time.time()
     with cluster.connected(name) as session:
         session.answer_seconds = 60
         needed = int(replication.total_database_bytes(session) * _DISK_FACTOR)
@@ -81,7 +81,7 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
             f"the copy needs {size(needed)}, and {size(disk.free_bytes)} are free", hint="make room on the disk"
         )
     with audited(project, "drill follower") as outcome:
-        result = Proof(
+        result = FollowerDrillResult(
             copy_seconds=0, last_commit=last_commit, last_commit_age_seconds=last_commit and begun - last_commit
         )
         if spec.application.service:  # first: the load of the drill may delay the file sync
@@ -95,7 +95,9 @@ def run(cluster: Cluster, progress: Progress) -> Proof:
     return result
 
 
-def _test_clone(cluster: Cluster, result: Proof, settings_text: str, replayed: Lsn, progress: Progress) -> Proof:
+def _test_clone(
+    cluster: Cluster, result: FollowerDrillResult, settings_text: str, replayed: Lsn, progress: Progress
+) -> FollowerDrillResult:
     spec = cluster.project.spec
     node, volume = spec.nodes[0], f"haop-drill-{spec.name}"
     # The steps run on the volume of a node: this one has the throwaway volume in place of its own.
@@ -103,7 +105,7 @@ def _test_clone(cluster: Cluster, result: Proof, settings_text: str, replayed: L
     environment = {
         "HAOP_SETTINGS": settings_text,
         "HAOP_SUPERUSER": cluster.secrets.admin_user,
-        "HAOP_OPTIONS": settings.options(settings.restore_settings(spec.postgres)),
+        "HAOP_OPTIONS": settings.libpq_options(settings.restore_settings(spec.postgres)),
     }
     begun, server = time.monotonic(), cluster.runtime.endpoint(node.name, peers=True)
     try:

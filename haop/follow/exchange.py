@@ -13,10 +13,10 @@ from typing import Any
 
 from haop.errors import HaopError, Refused
 from haop.file_sync import sync_status
-from haop.follow import roles, running_promotion, stored
+from haop.follow import peer_files, roles, running_promotion
 from haop.follow.application import running_services
 from haop.follow.config import SETTINGS
-from haop.follow.servers import Node, Servers
+from haop.follow.servers import Node, NodeSessions
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import Endpoint
@@ -41,9 +41,9 @@ class Exchange:
 
     def __init__(self, records: Path, secrets: Path, peer: Endpoint | None, first: Pairing) -> None:
         self._records, self._secrets, self._peer = records, secrets, peer
-        self._servers, self._lag, self._lock = Servers(), roles.Lag(), threading.Lock()
+        self._servers, self._lag, self._lock = NodeSessions(), roles.Lag(), threading.Lock()
         self._started_at, self._exchanged_at, self._observed_at = time.monotonic(), -1e9, -1e9
-        before, report = pairing.contact(records), Report(stage=first.stage, term=first.term)
+        before, report = pairing.read_contact(records), Report(stage=first.stage, term=first.term)
         self._contact = before or Contact(at=0, peer=first.peer, own=report, seen_at=time.time())
         self._node: Node | None = None
         self._sync_status = self._contact.own.files.state if self._contact.own.files else None
@@ -118,8 +118,8 @@ class Exchange:
         if not self.own().stage.has_one_node:
             return [applied]
         key = ADMIN_KEY if applied.user == ADMIN else "POSTGRES_PASSWORD"
-        newest = stored.variables(self._records, PEER_FILES).get(key, applied.password)
-        passwords = (newest, applied.password, *stored.earlier_passwords(self._records).get(key, ()))
+        newest = peer_files.variables(self._records, PEER_FILES).get(key, applied.password)
+        passwords = (newest, applied.password, *peer_files.earlier_passwords(self._records).get(key, ()))
         return [replace(applied, password=each) for each in dict.fromkeys(passwords)]
 
     def _settings(self) -> dict[str, Any]:
@@ -134,13 +134,13 @@ class Exchange:
             is_lossless=paired.is_lossless,
             position=node.position if node else None,
             cloned=node.cloned if node else None,
-            configuration=stored.digest(self._settings()["files"]),
-            known_configuration=stored.digest(stored.read(self._records, PEER_FILES)),
-            work=planned_work.noted(self._records),
+            configuration=peer_files.digest(self._settings()["files"]),
+            known_configuration=peer_files.digest(peer_files.read(self._records, PEER_FILES)),
+            work=planned_work.read(self._records),
             divergence=paired.divergence,
             proved_at=paired.proved_at,
             files=self._files_report(paired),
-            services=running_services.own(self._records, paired.term),
+            services=running_services.read_own(self._records, paired.term),
         )
 
     def _files_report(self, paired: Pairing) -> FilesReport | None:
@@ -152,7 +152,7 @@ class Exchange:
         if not container or paired.stage is not Stage.FOLLOWER:
             self._sync_status = None
             return None
-        status = sync_status.of_term(self._records, paired.term) or self._sync_status
+        status = sync_status.read_for_term(self._records, paired.term) or self._sync_status
         if not status or status.term != paired.term:
             status = FileSyncStatus(term=paired.term, since=time.time())
         self._sync_status = status
@@ -173,13 +173,13 @@ class Exchange:
         with suppress(OSError), self._lock:
             if message["files"]:
                 if paired.stage is Stage.FOLLOWER:
-                    stored.note_earlier_passwords(self._records, PEER_FILES, message["files"])
-                stored.write(self._records, PEER_FILES, message["files"])
+                    peer_files.record_earlier_passwords(self._records, PEER_FILES, message["files"])
+                peer_files.write(self._records, PEER_FILES, message["files"])
             if paired.stage is Stage.FOLLOWER and peer_state.services:
-                running_services.receive(self._records, peer_state.services)
+                running_services.store_source(self._records, peer_state.services)
             # For the day on which this machine follows the other one.
             if (paired.stage, peer_state.stage) == (Stage.SOURCE, Stage.FOLLOWER):
-                stored.write(self._records, BASE_FILES, stored.read(self._records, PEER_FILES))
+                peer_files.write(self._records, BASE_FILES, peer_files.read(self._records, PEER_FILES))
         self._update_contact(theirs=peer_state, seen_at=time.time(), problem=None)
         self.publish()
 

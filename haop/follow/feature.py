@@ -105,11 +105,13 @@ class FollowFeature(Feature):
             if project.spec.has_link:
                 yield Finding(code="follower-ended", severity=Severity.WARNING, message=_NO_PAIRING, hint=_PAIR)
             return
-        from haop.follow import configuration, findings
+        from haop.follow import config_merge, findings
 
         if cluster.runtime.state(LINK).state is State.RUNNING or paired.is_ended:  # else it has a finding
-            yield from findings.findings(paired, pairing.contact(project.records), time.time(), status.nodes[0].name)
-        if paired.stage is Stage.FOLLOWER and (changes := configuration.changes(project)):
+            yield from findings.findings(
+                paired, pairing.read_contact(project.records), time.time(), status.nodes[0].name
+            )
+        if paired.stage is Stage.FOLLOWER and (changes := config_merge.changed_names(project)):
             yield findings.outdated(paired, changes)
         if _syncs_files(cluster) and not paired.is_ended:
             from haop.follow.application import coverage
@@ -118,7 +120,7 @@ class FollowFeature(Feature):
         elif project.spec.application.service and paired.stage is Stage.SOURCE and not paired.is_ended:
             from haop.follow.application import coverage
 
-            yield from coverage.new_volumes(project, paired)
+            yield from coverage.new_volume_findings(project, paired)
         if project.spec.application.service and not paired.is_ended:
             yield from _image_findings(cluster, paired)
         if project.spec.follows and project.spec.application.shares_machine:

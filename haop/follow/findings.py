@@ -12,10 +12,10 @@ from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import LAGGING_BYTES, LAGGING_SECONDS
 from haop.model.hint import Hint, only_up
 from haop.model.lsn import Lsn
-from haop.model.server import version
+from haop.model.server import format_version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
-from haop.postgres.observe import forks
+from haop.postgres.observe import parse_timeline_history
 from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
 from haop.state.core.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 
@@ -28,9 +28,8 @@ def findings(paired: Pairing, contact: Contact | None, now: float, first_node: s
     """Yield the findings about the pairing on a source or a follower; `unfinished.py` has the stages between."""
     follows = paired.stage is Stage.FOLLOWER
     if paired.is_ended and follows:
-        message = (
-            f"this cluster no longer follows {paired.peer}; {last_commit(contact.last_commit if contact else None)}"
-        )
+        last_commit = describe_last_commit(contact.last_commit if contact else None)
+        message = f"this cluster no longer follows {paired.peer}; {last_commit}"
         hint = f"to follow again: {follow_command(paired)}; to delete its data: haop down --volumes"
         yield Finding(code="follower-ended", severity=Severity.WARNING, message=message, hint=hint)
     elif paired.is_ended or not (follows or paired.stage is Stage.SOURCE):
@@ -59,7 +58,7 @@ def outdated(paired: Pairing, changes: Sequence[str]) -> Finding:
     )
 
 
-def why_not_streaming(source: Position, follower: Position) -> str | None:
+def why_clone_needed(source: Position, follower: Position) -> str | None:
     """Return why the follower needs a new clone; None if nothing says so."""
     if source.system != follower.system:
         is_upgraded = source.version // 10000 > follower.version // 10000
@@ -67,7 +66,9 @@ def why_not_streaming(source: Position, follower: Position) -> str | None:
     if follower.is_streaming and follower.timeline == source.timeline:
         return None
     end = Lsn(max(source.lsn, follower.lsn))  # the two positions were not read at the same moment
-    if not history_includes(Lsn(follower.lsn), follower.timeline, source.timeline, end, forks(source.history)):
+    if not history_includes(
+        Lsn(follower.lsn), follower.timeline, source.timeline, end, parse_timeline_history(source.history)
+    ):
         return "it has commits that the source does not have, as after a restore or a failover"
     return "it has fallen so far behind that the source has removed WAL" if follower.lsn < source.oldest_wal else None
 
@@ -77,21 +78,21 @@ def follow_command(paired: Pairing) -> str:
     return "haop follow" if paired.url else f"haop follow ssh://USER@{paired.peer}/FOLDER"
 
 
-def last_commit(at: float | None) -> str:
+def describe_last_commit(at: float | None) -> str:
     """Describe the time of the follower's last commit."""
     if at:
-        return f"the last commit here is of {moment(at)}"
+        return f"the last commit here is of {format_utc(at)}"
     return "it has replayed no commit since it was cloned"
 
 
-def last_files(status: FileSyncStatus | None) -> str:
+def describe_last_sync(status: FileSyncStatus | None) -> str:
     """Describe the time of the last complete sync, by the source's clock like the last commit."""
     if status and status.copied_at is not None:
-        return f"the application's files here are of {moment(status.source_time)}"
+        return f"the application's files here are of {format_utc(status.source_time)}"
     return "there is no complete copy of the application's files here"
 
 
-def moment(at: float) -> str:
+def format_utc(at: float) -> str:
     """Format seconds since 1970 as a time in UTC."""
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
@@ -111,11 +112,11 @@ def _silence(paired: Pairing, contact: Contact) -> str:
 
 
 def _silent_source(paired: Pairing, contact: Contact) -> Finding:
-    files = f"; {last_files(contact.own.files.state)}" if contact.own.files else ""
+    files = f"; {describe_last_sync(contact.own.files.state)}" if contact.own.files else ""
     return Finding(
         code="source-silent",
         severity=Severity.ERROR,
-        message=f"{_silence(paired, contact)}; {last_commit(contact.last_commit)}{files}",
+        message=f"{_silence(paired, contact)}; {describe_last_commit(contact.last_commit)}{files}",
         hint=f"if your application still works, check the network; if {paired.peer} is lost, make sure that it is off; "
         f"then on the follower, in its folder: {ACCEPT_LOSS}",
     )
@@ -159,7 +160,7 @@ def _replication_findings(
     elif not follower.position:
         if is_lasting and not follows:
             yield broken("its server does not answer, or has older passwords", only_up())
-    elif why := why_not_streaming(source.position, follower.position):
+    elif why := why_clone_needed(source.position, follower.position):
         is_same = source.position.system == follower.position.system
         rescue = f"if only the follower has your data: {ACCEPT_LOSS}; else " if why == _OTHER_DATABASE else ""
         clone = Hint(f"haop rebuild {first_node}", "rebuild") if is_same else again
@@ -178,7 +179,8 @@ def _replication_findings(
         )
     elif source.position.version != follower.position.version:
         message = (
-            f"{name} has PostgreSQL {version(follower.position.version)}, its source {version(source.position.version)}"
+            f"{name} has PostgreSQL {format_version(follower.position.version)}, "
+            f"its source {format_version(source.position.version)}"
         )
         yield Finding(code="versions-differ", severity=Severity.INFO, message=message, hint=there + again)
 

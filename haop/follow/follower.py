@@ -13,8 +13,8 @@ from haop.docker import helpers
 from haop.engines import primary_setup
 from haop.engines.base import Following
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
-from haop.file_sync.findings import is_old
-from haop.follow import adoption_steps, configuration, findings
+from haop.file_sync.findings import is_outdated
+from haop.follow import adoption_steps, config_merge, findings
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.spec import node_image
 from haop.model.service import State
@@ -52,14 +52,14 @@ def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status
 def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, rebuild: bool) -> status.Assessment:
     project, name = cluster.project, cluster.project.spec.nodes[0].name
     with audited(project, "rebuild" if rebuild else "up", node=name if rebuild else None):
-        stop_resting(cluster)
+        stop_source_services(cluster)
         cluster.runtime.refresh([name])
         if name in outdated or (cluster.runtime.state(name).state is State.RUNNING and _needs_restart(cluster)):
             cluster.runtime.stop(name)
             cluster.runtime.create({name: cluster.services()[name]}, progress.step)
         is_clone = rebuild or cluster.engine.role_on_disk(name) is None
         with progress.step(f"clone the source to {name}" if is_clone else f"start {name}"):
-            engine_of(cluster).start_follower(lambda: [*cloning(project)], rebuild=rebuild)
+            engine_of(cluster).start_follower(lambda: [*clone_progress(project)], rebuild=rebuild)
         for service in (each for each in cluster.services().values() if each.name != name):
             if not (service.supervises or service.is_adopted):
                 cluster.runtime.start(service)
@@ -67,10 +67,10 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
             feature.beside_after_up(cluster)
             feature.after_up(cluster, progress)
         with progress.step(f"wait for {name} to stream"):
-            await_contact(project, is_settled)
+            await_contact(project, is_caught_up_or_stuck)
         if cluster.engine.observe().standbys:
             primary_setup.remember(project, cluster.secrets)
-            data_version.remember(project)
+            data_version.write(project)
         with tolerated("a promotion may fail to start the adopted service", HaopError, OSError):
             database_service.create(cluster, progress)
         cluster.engine.save_discarded_wal()
@@ -80,7 +80,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
 
 def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str]]:
     """Apply the configuration, and start the link. Returns the cluster with it, and its outdated running services."""
-    if changes := configuration.pending(cluster.project):
+    if changes := config_merge.pending(cluster.project):
         with progress.step(f"take over from the source: {', '.join(changes.names)}"):
             cluster = cluster.edited(changes.variables, changes.settings(changes.parts))
     cluster = placement.for_up(cluster, progress)
@@ -94,7 +94,7 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
     cluster, outdated = apply(cluster, progress, services)
     if changes:
         changes.note_applied(project)
-    configuration.note_agreement(project)
+    config_merge.advance_merge_base(project)
     for name in (name for name in outdated if name in project.spec.sidecars and not services[name].supervises):
         runtime.stop(name)
         runtime.create({name: services[name]}, progress.step)
@@ -118,7 +118,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
         Refused: the source does not answer, or has data of another cluster.
     """
     project = cluster.project
-    paired, contact = pairing.read(project.records), pairing.contact(project.records)
+    paired, contact = pairing.read(project.records), pairing.read_contact(project.records)
     assert paired
     cluster.require_node(node)
     if paired.is_ended or not (contact and contact.theirs and contact.theirs.position) or contact.is_silent:
@@ -131,7 +131,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
     )
 
 
-def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:
+def stop_source_services(cluster: Cluster, *, sidecars_only: bool = False) -> None:
     """Stop the nodes and sidecars that only a source may run: two machines would upload backups."""
     whole = cluster.project.whole.spec
     for name in reversed(whole.as_follower().resting):
@@ -139,9 +139,9 @@ def stop_resting(cluster: Cluster, *, sidecars_only: bool = False) -> None:
             cluster.runtime.stop(name)
 
 
-def cloning(project: Project) -> Iterator[Work]:
+def clone_progress(project: Project) -> Iterator[Work]:
     """Yield the progress of a base backup, as the source reports it."""
-    if (contact := pairing.contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
+    if (contact := pairing.read_contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
         yield Work("clone", cloned[0], f"{size(cloned[0])} of about {size(cloned[1])}")
 
 
@@ -150,11 +150,11 @@ def await_contact(project: Project, is_enough: Callable[[Contact], bool], second
     begun = time.time()
 
     def has_come() -> bool:
-        contact = pairing.contact(project.records)
+        contact = pairing.read_contact(project.records)
         return bool(contact and contact.at > begun and is_enough(contact))
 
     def replay() -> Iterator[Work]:
-        contact = pairing.contact(project.records)
+        contact = pairing.read_contact(project.records)
         if contact and contact.lag_bytes:
             yield Work("lag", -contact.lag_bytes, size(contact.lag_bytes))
 
@@ -162,7 +162,7 @@ def await_contact(project: Project, is_enough: Callable[[Contact], bool], second
         wait_until(has_come, deadline=seconds, pause=INTERVAL_SECONDS / 20, waiting_for="the link", progress=replay)
 
 
-def is_settled(contact: Contact) -> bool:
+def is_caught_up_or_stuck(contact: Contact) -> bool:
     """Return whether the node streams and has caught up, or waiting cannot help."""
     here, there = contact.own.position, contact.theirs and contact.theirs.position
     if contact.own.is_ended or (contact.is_silent and contact.problem):
@@ -170,9 +170,9 @@ def is_settled(contact: Contact) -> bool:
     if not (here and there and contact.theirs) or contact.theirs.cloned:
         return False
     has_caught_up = here.is_streaming and contact.lag_seconds is not None and contact.lag_seconds < INTERVAL_SECONDS
-    if (files := contact.own.files) and is_old(files.state, files.at) and not files.state.obstacle:
+    if (files := contact.own.files) and is_outdated(files.state, files.at) and not files.state.obstacle:
         has_caught_up = False  # its container may just have started
-    return has_caught_up or findings.why_not_streaming(there, here) is not None
+    return has_caught_up or findings.why_clone_needed(there, here) is not None
 
 
 def _needs_restart(cluster: Cluster) -> bool:
@@ -181,7 +181,7 @@ def _needs_restart(cluster: Cluster) -> bool:
     return False
 
 
-def turn_around(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
+def become_follower(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Make a demoted cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
     project = cluster.project
     pairing.update(project.records, lambda each: replace(each, stage=pairing.Stage.FOLLOWER))

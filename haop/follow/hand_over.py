@@ -8,25 +8,25 @@ from typing import Any
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError
 from haop.file_sync import containers, synced_mounts
-from haop.file_sync.findings import differences
+from haop.file_sync.findings import promotion_warnings
 from haop.follow import follower
 from haop.follow.application import lease, reporting
 from haop.follow.findings import ACCEPT_LOSS
-from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, lacking
+from haop.follow.promotion_plan import CHECK_SECONDS, PromotionKind, PromotionPlan, ask_peer, describe_missing
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.state.core import pairing
 from haop.system.dialogue import Operator
-from haop.system.waiting import meanwhile, wait_until
+from haop.system.waiting import repeat_in_background, wait_until
 
 _STOP_SECONDS = 3600.0
 
 
 class HandOver:
-    def __init__(self, cluster: Cluster, plan: Plan, operator: Operator) -> None:
+    def __init__(self, cluster: Cluster, plan: PromotionPlan, operator: Operator) -> None:
         self._cluster, self._plan, self._operator = cluster, plan, operator
-        self._peer, self._is_planned = plan.peer, plan.way is Way.PLANNED
+        self._peer, self._is_planned = plan.peer, plan.way is PromotionKind.PLANNED
         self._shown_lines = {*plan.lines}
 
     def run(self, prepare: Callable[[Cluster], None]) -> bool:
@@ -56,8 +56,8 @@ class HandOver:
         """
         paired = pairing.read(self._cluster.project.records)
         assert paired
-        reporting.ask_source(self._cluster.project)
-        self._warn_if_new(lacking(self._cluster.project, paired, can_wait=self._plan.can_wait))
+        reporting.fetch_source_report(self._cluster.project)
+        self._warn_if_new(describe_missing(self._cluster.project, paired, can_wait=self._plan.can_wait))
 
     def _warn_if_new(self, lines: Iterable[str]) -> None:
         for line in lines:
@@ -66,7 +66,7 @@ class HandOver:
                 self._operator.warn(line)
 
     def _sync_files(self, *, is_last: bool = False, has_yielded: bool = False) -> None:
-        if not synced_mounts.active(self._cluster.project):
+        if not synced_mounts.read_if_enabled(self._cluster.project):
             return
         try:
             status = containers.sync_now(self._cluster, self._operator, is_last=is_last)
@@ -80,7 +80,7 @@ class HandOver:
                 hint = Hint(f"{error.hint or 'repeat the command'}; or {without_files}", includes=[error.hint])
             raise HaopError(error.message, hint=hint) from error
         if is_last:
-            self._warn_if_new(differences(status))
+            self._warn_if_new(promotion_warnings(status))
 
     def _catch_up(self) -> bool:
         """Request a checkpoint on the source and wait for its replay; return whether the source has a primary."""
@@ -104,7 +104,7 @@ class HandOver:
         if found.streams(name, from_elsewhere=True) and found.standbys[0].server.lsn >= position:
             return
         if self._is_planned or found.nodes[0].service.state is State.RUNNING:
-            follower.await_contact(cluster.project, follower.is_settled)
+            follower.await_contact(cluster.project, follower.is_caught_up_or_stuck)
         if self._is_planned and not cluster.engine.observe().streams(name, from_elsewhere=True):
             raise HaopError(f"{name} does not stream from {self._peer}", hint="see why: haop status")
 
@@ -128,7 +128,7 @@ class HandOver:
                     pause=0.2,
                     waiting_for=f"the application on {self._peer} to stop",
                 )
-            with meanwhile(renew, repeat(lease.SECONDS / 5), name="lease"):
+            with repeat_in_background(renew, repeat(lease.SECONDS / 5), name="lease"):
                 yield
         except BaseException:
             with suppress(HaopError):  # then the lease ends by itself
@@ -167,6 +167,6 @@ class HandOver:
 
     def _ask(self, what: str, seconds: float = CHECK_SECONDS, **fields: bool) -> Any:
         try:
-            return ask(self._cluster.project, {"ask": what, **fields}, seconds)
+            return ask_peer(self._cluster.project, {"ask": what, **fields}, seconds)
         except ConnectionFailed as error:
             raise HaopError(f"{self._peer} has stopped answering: {error}", hint="repeat the command") from error

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from haop.application import compose_project, images
 from haop.application.compose_project import ComposeProject
-from haop.application.declared import Site
+from haop.application.declared import ComposeLocation
 from haop.application.images import ServiceImage
 from haop.docker import compose, engine
 from haop.docker.containers import Containers
@@ -22,7 +22,7 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
     """
     docker = Containers("", None)
     own_name = f"haop-follower:{image.id.rpartition(':')[2][:12]}"
-    if name := next((each for each in (image.name, own_name) if images.is_same(docker, each, image)), None):
+    if name := next((each for each in (image.name, own_name) if images.has_same_image(docker, each, image)), None):
         return name
     with progress.step(f"get the image {image.name}") as report:
         found = _fetch(docker, remote, image, report)
@@ -43,9 +43,9 @@ def provide(docker: Containers, remote: Remote | None, image: Image, name: str, 
 
 def provide_for_idle_service(remote: Remote, image: ServiceImage, project: ComposeProject, operator: Operator) -> None:
     """Get the image of a service that the source does not run. A failure is a warning."""
-    docker, name = Containers("", None), Site.of(project).named(image.name)
+    docker, name = Containers("", None), ComposeLocation.of(project).named(image.name)
     try:
-        if images.is_same(docker, name, image.theirs) if image.theirs else docker.has_image(name):
+        if images.has_same_image(docker, name, image.theirs) if image.theirs else docker.has_image(name):
             return
         with operator.step(f"get the image {name}") as report:
             if image.theirs:
@@ -69,7 +69,7 @@ def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Call
             compose.pull(published, None, report, image.platform)
         except CommandFailed as error:
             why = error.reason
-        if images.is_same(docker, published, image):
+        if images.has_same_image(docker, published, image):
             return published
     if not remote:
         raise HaopError(why)
@@ -82,4 +82,4 @@ def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Call
 def _find_local(docker: Containers, image: Image) -> str | None:
     with engine.translate_errors("list images"):
         references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
-    return next((each for each in references if images.is_same(docker, each, image)), None)
+    return next((each for each in references if images.has_same_image(docker, each, image)), None)

@@ -6,8 +6,8 @@ from functools import partial
 
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
-from haop.follow import configuration, follower
-from haop.follow.configuration import Pending
+from haop.follow import config_merge, follower
+from haop.follow.config_merge import PendingChanges
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.operations import up
@@ -21,12 +21,12 @@ _NODE_TABLES = ("postgres.", "compose")
 _DURABILITY_TABLES = ("cluster", "backup")
 
 
-def take(cluster: Cluster, progress: Progress) -> Cluster:
+def apply_pending(cluster: Cluster, progress: Progress) -> Cluster:
     """Apply the source's pending configuration changes that work here, and return the changed cluster.
 
     The node is still a standby, so the application sees no restart for them.
     """
-    if not (changes := configuration.pending(cluster.project)):
+    if not (changes := config_merge.pending(cluster.project)):
         return cluster
     with (
         tolerated("going on without the source's last settings and passwords", Refused),
@@ -40,7 +40,7 @@ def take(cluster: Cluster, progress: Progress) -> Cluster:
     return cluster
 
 
-def without_unfit_sidecars(cluster: Cluster, before: ClusterSpec, progress: Progress) -> Cluster:
+def create_or_drop_new_sidecars(cluster: Cluster, before: ClusterSpec, progress: Progress) -> Cluster:
     """Create the sidecars that are new to this machine, and return the cluster without any that fail.
 
     A sidecar whose image cannot be had must not cost the standby.
@@ -58,11 +58,11 @@ def without_unfit_sidecars(cluster: Cluster, before: ClusterSpec, progress: Prog
     return cluster
 
 
-def _with_changes(cluster: Cluster, changes: Pending, parts: Sequence[str]) -> Cluster:
+def _with_changes(cluster: Cluster, changes: PendingChanges, parts: Sequence[str]) -> Cluster:
     return cluster.edited(changes.variables, changes.settings(parts))
 
 
-def _acceptable_parts(cluster: Cluster, changes: Pending) -> list[str]:
+def _acceptable_parts(cluster: Cluster, changes: PendingChanges) -> list[str]:
     """Return the changed parts of `haop.toml` that `haop up` would accept.
 
     A problem that the cluster has anyway does not count against a part.
@@ -90,7 +90,7 @@ def _problem(cluster: Cluster, *edits: Edit) -> str | None:
     return None
 
 
-def _apply_what_starts(cluster: Cluster, changes: Pending, parts: Sequence[str], progress: Progress) -> Cluster:
+def _apply_what_starts(cluster: Cluster, changes: PendingChanges, parts: Sequence[str], progress: Progress) -> Cluster:
     """Apply the changed parts of `haop.toml`, and drop parts until the node starts.
 
     Only a start shows that a library, huge pages, a mounted folder or an image are missing.
@@ -99,7 +99,7 @@ def _apply_what_starts(cluster: Cluster, changes: Pending, parts: Sequence[str],
     while True:
         wanted = _with_changes(cluster, changes, parts)
         text = wanted.project.config
-        undo = [Edit(CONFIG, partial(configuration.merged, each, theirs=text)) for each in failed]
+        undo = [Edit(CONFIG, partial(config_merge.merged_config, each, theirs=text)) for each in failed]
         restart = bool(failed) or wanted.settings() != cluster.settings()
         try:
             return _apply(wanted.edited(*undo), progress, restart=restart)

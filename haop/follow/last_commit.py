@@ -21,5 +21,5 @@ def find(cluster: Cluster) -> float | None:
     ):
         for moment in values(job.until(), "commit"):
             return datetime.fromisoformat(moment).replace(tzinfo=UTC).timestamp()
-    contact = pairing.contact(cluster.project.records)
+    contact = pairing.read_contact(cluster.project.records)
     return contact.last_commit if contact else None

@@ -53,7 +53,7 @@ class Link:
         async with AsyncExitStack() as opened, asyncio.TaskGroup() as tasks:
             listeners = [asyncio.start_server(self._tell_role, EVERY_ADDRESS, _ROLE_PORT)]
             if self._certificate:
-                tls = channel.tls(self._records, self._certificate, is_server=True)
+                tls = channel.tls_context(self._records, self._certificate, is_server=True)
                 listeners += [
                     asyncio.start_server(self._relay_to_source, EVERY_ADDRESS, LINK_ADDRESS.port),
                     asyncio.start_server(
@@ -91,10 +91,10 @@ class Link:
         with closing(writer), suppress(OSError), tolerated("a session was not passed to the source"):
             if not self._peer or self._exchange.own().stage is not Stage.FOLLOWER:
                 return
-            tls = channel.tls(self._records, self._certificate, is_server=False)
+            tls = channel.tls_context(self._records, self._certificate, is_server=False)
             connecting = asyncio.open_connection(self._peer.host, self._peer.port, ssl=tls, limit=CHUNK)
             far_reader, far_writer = await asyncio.wait_for(connecting, channel.CONNECT_SECONDS)
-            far_writer.write(channel.line({"ask": "postgres"}))
+            far_writer.write(channel.encode_line({"ask": "postgres"}))
             await relay((reader, far_writer), (far_reader, writer))
 
     async def _serve(self, reader: _Reader, writer: _Writer) -> None:
@@ -112,7 +112,7 @@ class Link:
                 answer = await self._answer(request)
             except HaopError as error:
                 answer = channel.refusal(error)
-            writer.write(channel.line(answer))
+            writer.write(channel.encode_line(answer))
             await writer.drain()
 
     async def _relay_to_primary(self, reader: _Reader, writer: _Writer) -> None:
@@ -191,8 +191,8 @@ class Link:
         try:
             reader, writer = await asyncio.open_unix_connection(GUARD_SOCKET.path(self._records))
             with closing(writer):
-                writer.write(channel.line(request))
-                return channel.parsed(await reader.readline())
+                writer.write(channel.encode_line(request))
+                return channel.parse_answer(await reader.readline())
         except OSError as error:
             raise Refused("its guard does not answer", hint=only_up("there")) from error
 

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from haop import __version__
-from haop.application.images import find as find_image
+from haop.application.images import first_local_image as find_image
 from haop.cluster import Cluster
 from haop.docker import engine, images
 from haop.errors import NoPrimary, Refused
@@ -18,7 +18,7 @@ from haop.file_sync import recording, sizes, survey
 from haop.file_sync.records import SYNCED_MOUNTS
 from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
-from haop.follow import stored
+from haop.follow import peer_files
 from haop.follow.prerequisites import require_guard_service
 from haop.model.application_report import Image
 from haop.model.config.deployment import COMPOSE
@@ -114,7 +114,7 @@ def describe(cluster: Cluster) -> Offer:
     return Offer(
         haop=__version__,
         machine=platform.node(),
-        stamp=stamp(project.root),
+        stamp=folder_stamp(project.root),
         architecture=engine.architecture(containers.client),
         image=replace(image, name=images.name_of(container["Config"])),
         system=primary.server.system_identifier,
@@ -188,11 +188,11 @@ def admit(
             raise
     files = {name: (project.applied / name).read_bytes().decode() for name in (CONFIG, ENV)}
     if not is_known:
-        stored.write(project.records, PEER_FILES, {})
+        peer_files.write(project.records, PEER_FILES, {})
     return Admission(certificate=own_certificate, term=paired.term, files=files)
 
 
-def stamp(root: Path) -> str:
+def folder_stamp(root: Path) -> str:
     """Return a text that tells a project folder from a copied folder: the inode and change time of `.env`."""
     with suppress(OSError):
         found = (root / ENV).stat()

@@ -10,7 +10,7 @@ from functools import partial
 
 from haop.cluster import Cluster
 from haop.engines import primary_setup
-from haop.follow import adoption_steps, stored
+from haop.follow import adoption_steps, peer_files
 from haop.model.authentication import ADMIN, ADMIN_KEY, passfile_line
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.service import State
@@ -32,15 +32,15 @@ printf '%s\n' "$HAOP_LINES" "$others" >"$HAOP_SECRETS/passfile"
 """
 
 
-def lend_to_node(cluster: Cluster) -> None:
+def update_node_passfile(cluster: Cluster) -> None:
     """Give a node that does not stream the source's present passwords. It has them until its container restarts."""
     project, name = cluster.project, cluster.project.spec.nodes[0].name
-    contact = pairing.contact(project.records)
+    contact = pairing.read_contact(project.records)
     if not contact or contact.is_silent or (contact.own.position and contact.own.position.is_streaming):
         return
     own = cluster.secrets.values
-    lines = _passfile_lines({**own, **stored.variables(project.records, PEER_FILES)})
-    was_changed = lines != _passfile_lines(own) or bool(stored.earlier_passwords(project.records))
+    lines = _passfile_lines({**own, **peer_files.variables(project.records, PEER_FILES)})
+    was_changed = lines != _passfile_lines(own) or bool(peer_files.earlier_passwords(project.records))
     if was_changed and cluster.runtime.state(name).state is State.RUNNING:
         argv = ("sh", "-c", _PREPEND, "sh", LINK_ADDRESS.host)
         cluster.runtime.containers(name).execute(name, *argv, variables={"HAOP_LINES": lines})
@@ -60,7 +60,7 @@ def reconcile(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     project, values = cluster.project, cluster.secrets.values
     haop_keys = _haop_keys(cluster)
     keys = {role: key for role, key in (_application_keys(cluster) | haop_keys).items() if values.get(key)}
-    verifiers, known = roles.verifiers(primary, keys), stored.earlier_passwords(project.records)
+    verifiers, known = roles.verifiers(primary, keys), peer_files.earlier_passwords(project.records)
     earlier = {role: known.get(keys[role], []) for role in verifiers}
     wanted = {role: values[keys[role]] for role in verifiers}
     unknown = _roles_with_unknown_password(verifiers, wanted, earlier, retired_passwords.read(project))
@@ -80,7 +80,7 @@ def reconcile(cluster: Cluster, primary: BoundedConnection) -> Cluster:
     if project.spec.application.service:
         adoption_steps.record_passwords(cluster, verifiers, earlier)
         due = {role: password for role, password in due.items() if role in haop_keys}
-    if changed := roles.ensure_passwords(primary, retired_passwords.others(project, due)):
+    if changed := roles.ensure_passwords(primary, retired_passwords.without_retired(project, due)):
         record(project, "change passwords", ", ".join(changed))
     for role in project.spec.roles:
         if role in unknown:
@@ -110,7 +110,7 @@ def _roles_with_unknown_password(
     found = []
     for role, verifier in verifiers.items():
         replaceable = [] if retired.get(role) == wanted[role] else earlier[role]
-        if not any(roles.matches(verifier, role, each) for each in (wanted[role], *replaceable)):
+        if not any(roles.password_matches(verifier, role, each) for each in (wanted[role], *replaceable)):
             found.append(role)
     return found
 

@@ -12,7 +12,7 @@ from haop.errors import HaopError, Refused
 from haop.follow import findings, first_node, follower, last_changes, running_promotion
 from haop.follow.application import running_services
 from haop.follow.hand_over import HandOver
-from haop.follow.promotion_plan import CHECK_SECONDS, Plan, Way, ask, require_still_silent
+from haop.follow.promotion_plan import CHECK_SECONDS, PromotionKind, PromotionPlan, ask_peer, require_still_silent
 from haop.follow.serving import Serving
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
@@ -40,17 +40,17 @@ class Promoted:
     failure: HaopError | None = None  # of the application
 
 
-def run(cluster: Cluster, plan: Plan, progress: Operator) -> Promoted:
+def run(cluster: Cluster, plan: PromotionPlan, progress: Operator) -> Promoted:
     """Promote, serve the clients, and then start the whole cluster. Safe to repeat.
 
     Raises:
         HaopError: a step failed; its hint leads on.
     """
-    project, stops_source = cluster.project, plan.way in {Way.PLANNED, Way.FENCING}
+    project, stops_source = cluster.project, plan.way in {PromotionKind.PLANNED, PromotionKind.FENCING}
     stage = pairing.stage_of(project.records)
     if project.spec.follows or (stage is Stage.SOURCE and _was_follower(project)):
-        cluster = last_changes.take(cluster, progress)
-    if plan.way is Way.ALONE and cluster.project is not project:  # that took a while
+        cluster = last_changes.apply_pending(cluster, progress)
+    if plan.way is PromotionKind.ALONE and cluster.project is not project:  # that took a while
         require_still_silent(cluster)
     with (
         # One that is resumed has not asked the other machine, which may have taken the writes back.
@@ -66,18 +66,18 @@ class _Outage(outage.Outage):
     From here the hand-over can only be completed: the source takes the writes back by a command of its own.
     """
 
-    def __init__(self, cluster: Cluster, plan: Plan, operator: Operator) -> None:
+    def __init__(self, cluster: Cluster, plan: PromotionPlan, operator: Operator) -> None:
         super().__init__(cluster, operator)
         self._plan, self._operator = plan, operator
 
     def cause(self) -> str | None:
         if not self._follows():
             return super().cause()
-        answer = ask(self.project, {"ask": "check", "must_follow": False}, CHECK_SECONDS)
+        answer = ask_peer(self.project, {"ask": "check", "must_follow": False}, CHECK_SECONDS)
         return f"{self._plan.peer} has stopped" if answer.get("has_yielded") else None
 
     def start(self) -> None:
-        plan = replace(self._plan, way=self._plan.way if self._follows() else Way.RESUME, ends_outage=True)
+        plan = replace(self._plan, way=self._plan.way if self._follows() else PromotionKind.RESUME, ends_outage=True)
         cluster = Cluster.of(load(self.project.root))  # the first attempt may have applied other passwords
         if failure := _run(cluster, plan, self._operator, self.project.whole.spec).failure:
             raise failure
@@ -93,15 +93,15 @@ class _Outage(outage.Outage):
         return pairing.stage_of(self.project.records) is Stage.FOLLOWER
 
 
-def _run(cluster: Cluster, plan: Plan, progress: Operator, before: ClusterSpec) -> Promoted:
+def _run(cluster: Cluster, plan: PromotionPlan, progress: Operator, before: ClusterSpec) -> Promoted:
     """Carry out the plan of a promotion. `before` is the configuration without the source's last changes."""
     project = cluster.project
     serving = Serving(project, plan, progress)
     serving.record_consent()
     is_source = pairing.stage_of(project.records) is Stage.SOURCE
     if not is_source:
-        with serving.despite_errors(), audited(project, COMMAND) as outcome:
-            if plan.way is Way.TAKE_BACK:
+        with serving.serve_on_error(), audited(project, COMMAND) as outcome:
+            if plan.way is PromotionKind.TAKE_BACK:
                 _take_back(cluster, plan)
             else:
                 cluster = _promote(cluster, plan, serving, progress)
@@ -114,17 +114,17 @@ def _run(cluster: Cluster, plan: Plan, progress: Operator, before: ClusterSpec) 
     is_unfinished = (replaced := replacement.read(project)) is not None and replaced.is_interrupted
     _reinstate_primary(cluster, progress)
     is_served = serving.serve(cluster)
-    cluster = last_changes.without_unfit_sidecars(cluster, before, progress)
+    cluster = last_changes.create_or_drop_new_sidecars(cluster, before, progress)
     # The data may need a limit that the source had raised by ALTER SYSTEM, as for a prepared transaction.
     may_restart = is_unfinished and not is_served
-    with serving.despite_errors():
+    with serving.serve_on_error():
         assessment = up.up(cluster, progress, lambda _plan: may_restart and not cluster.engine.pending().lowers)
     serving.serve(cluster)
     serving.verify()
-    if plan.way is Way.PLANNED:
+    if plan.way is PromotionKind.PLANNED:
         with progress.step(f"wait for {plan.peer} to follow"):
             follower.await_contact(cluster.project, _is_followed, 60)
-    if plan.way is Way.PLANNED or plan.starts_application:  # the waits have outdated the status
+    if plan.way is PromotionKind.PLANNED or plan.starts_application:  # the waits have outdated the status
         restarts = (each for each in assessment.findings if each.code == "restart-needed")  # only `up` finds it
         found = status.observe(cluster)
         assessment = replace(found, findings=(*found.findings, *restarts), refused_writes=assessment.refused_writes)
@@ -139,7 +139,7 @@ def _reinstate_primary(cluster: Cluster, progress: Progress) -> None:
             follower.engine_of(cluster).reinstate_primary(begun.node)
 
 
-def _take_back(cluster: Cluster, plan: Plan) -> None:
+def _take_back(cluster: Cluster, plan: PromotionPlan) -> None:
     """Record that this former source takes the writes again, in a new term.
 
     The term is above any that a promotion on the other machine can have taken unseen.
@@ -147,15 +147,17 @@ def _take_back(cluster: Cluster, plan: Plan) -> None:
     project, paired = cluster.project, pairing.read(cluster.project.records)
     assert paired
     request = {"ask": "concede", "term": paired.term + 2}
-    if not plan.needs_word and ask(project, request, CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
+    if not plan.must_confirm_peer_off and ask_peer(project, request, CHECK_SECONDS)["stage"] != Stage.FOLLOWER:
         raise Refused(f"{paired.peer} was promoted meanwhile", hint="see the state: haop status")
-    if plan.needs_word:
+    if plan.must_confirm_peer_off:
         losses.add(project, Loss(node=paired.peer, timeline=0, begin=0, end=None, why="it did not answer"))
     running_services.forget_source(project.records)  # of an earlier time as the follower
     # `up` reinstates the last primary
     intent.begin(project, COMMAND, paired.former_primary or project.spec.nodes[0].name)
     replacement.begin(project, COMMAND)
-    _claim(project, paired.stage, paired.term, Stage.SOURCE, paired.term + 2, is_lossless=not plan.needs_word)
+    _claim(
+        project, paired.stage, paired.term, Stage.SOURCE, paired.term + 2, is_lossless=not plan.must_confirm_peer_off
+    )
 
 
 def _claim(
@@ -179,12 +181,12 @@ def _was_follower(project: Project) -> bool:
     return bool(replaced and replaced.by == COMMAND and replaced.is_interrupted and not intent.read(project))
 
 
-def _promote(cluster: Cluster, plan: Plan, serving: Serving, progress: Operator) -> Cluster:
+def _promote(cluster: Cluster, plan: PromotionPlan, serving: Serving, progress: Operator) -> Cluster:
     project = cluster.project
-    if is_hand_over := plan.way in {Way.PLANNED, Way.FENCING}:
+    if is_hand_over := plan.way in {PromotionKind.PLANNED, PromotionKind.FENCING}:
         is_lossless = HandOver(cluster, plan, progress).run(serving.prepare)
         _claim(project, Stage.FOLLOWER, plan.term, Stage.PROMOTING, plan.term + 1, is_lossless=is_lossless)
-    elif plan.way is Way.ALONE:
+    elif plan.way is PromotionKind.ALONE:
         _claim(project, Stage.FOLLOWER, plan.term, Stage.PROMOTING, plan.term + 1, is_lossless=False)
     paired = pairing.read(project.records)
     assert paired
@@ -195,7 +197,7 @@ def _promote(cluster: Cluster, plan: Plan, serving: Serving, progress: Operator)
     if paired.awaits_divergence and (primary := cluster.engine.observe().primary):
         fork = primary.server.forks[-1] if primary.server.forks else None
         timeline, begin = (fork.timeline, fork.at.position) if fork else (0, 0)
-        since = f", and has the commits up to {findings.moment(at)}" if (at := plan.last_commit) else ""
+        since = f", and has the commits up to {findings.format_utc(at)}" if (at := plan.last_commit) else ""
         why = pairing.PROMOTED_ALONE + since
         losses.add(project, Loss(node=paired.peer, timeline=timeline, begin=begin, end=None, why=why))
     if not is_hand_over:

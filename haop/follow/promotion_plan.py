@@ -12,7 +12,7 @@ from haop.cluster import Cluster
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, Refused
 from haop.file_sync import containers, sync_status, synced_mounts
-from haop.file_sync.findings import differences
+from haop.file_sync.findings import promotion_warnings
 from haop.follow import findings, follower, last_commit
 from haop.follow.application import coverage, reporting, running_services, service_images
 from haop.follow.findings import ACCEPT_LOSS
@@ -31,7 +31,7 @@ from haop.state.core.pairing import Pairing, Stage
 CHECK_SECONDS = 20.0
 
 
-class Way(Enum):
+class PromotionKind(Enum):
     """The kind of a promotion."""
 
     PLANNED = auto()  # the source stops, and follows afterwards
@@ -42,14 +42,16 @@ class Way(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class PromotionPlan:
     """What `haop promote` will do."""
 
-    way: Way
+    way: PromotionKind
     peer: str
     lines: tuple[str, ...] = ()
     question: str = ""
-    needs_word: bool = False  # the other machine does not answer, so only the operator can know that it is off
+    must_confirm_peer_off: bool = (
+        False  # the other machine does not answer, so only the operator can know that it is off
+    )
     term: int = 0  # as it was when the plan was made
     services: tuple[str, ...] | None = None  # of the application, that ran; None: unknown, as with a source of 0.3.0
     last_commit: float | None = None  # here, if the source is silent; one that answers may still send later ones
@@ -64,7 +66,7 @@ class Plan:
         return self.starts_application and self.services is not None
 
 
-def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
+def plan(cluster: Cluster, *, accept_loss: bool) -> PromotionPlan:
     """Ask the other machine, and return the plan for the database's promotion. Changes nothing.
 
     Raises:
@@ -81,8 +83,10 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     if paired.stage.claims_writes:
         line = f"this machine takes the writes already; to move them, run haop promote on {paired.peer}"
         if paired.stage is Stage.SOURCE:
-            return Plan(Way.RESUME, paired.peer, (line,))
-        return Plan(Way.RESUME, paired.peer, ("complete the promotion", *_differing_files(project, paired.term - 1)))
+            return PromotionPlan(PromotionKind.RESUME, paired.peer, (line,))
+        return PromotionPlan(
+            PromotionKind.RESUME, paired.peer, ("complete the promotion", *_differing_files(project, paired.term - 1))
+        )
     if paired.stage is not Stage.FOLLOWER:
         return _plan_take_back(project, paired, accept_loss=accept_loss)
     if (version := data_version.read(project)) and version != project.spec.postgres:
@@ -90,7 +94,7 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     if cluster.engine.role_on_disk(name := project.spec.nodes[0].name) is None:
         raise Refused(f"{name} has no data: its clone is not complete", hint="complete it: haop follow")
     try:
-        answer = ask(project, {"ask": "check", "must_follow": not accept_loss}, CHECK_SECONDS)
+        answer = ask_peer(project, {"ask": "check", "must_follow": not accept_loss}, CHECK_SECONDS)
     except ConnectionFailed as error:
         return _plan_alone(cluster, paired, error.message, accept_loss=accept_loss)
     except Refused as error:
@@ -103,21 +107,25 @@ def plan(cluster: Cluster, *, accept_loss: bool) -> Plan:
     lines = [f"{paired.peer} stops, and then follows this machine; no commit is lost"]
     if obstacle:
         lines = [obstacle.message, f"{paired.peer} is fenced, and the commits that only it has are kept there"]
-        lines.append(findings.last_commit(last_commit.find(cluster)))
+        lines.append(findings.describe_last_commit(last_commit.find(cluster)))
         lines += _time_of_files(project, paired)
-    elif project.spec.application.service and not synced_mounts.active(project):
+    elif project.spec.application.service and not synced_mounts.read_if_enabled(project):
         lines.append("the application's files are not copied")
-    reporting.ask_source(project)
+    reporting.fetch_source_report(project)
     lines += [*answer.get("warnings", ()), *_differing_files(project, paired.term)]
     can_wait = bool(answer["primary"]) and not accept_loss
-    lines += lacking(project, paired, can_wait=can_wait)
-    way = Way.FENCING if accept_loss else Way.PLANNED
+    lines += describe_missing(project, paired, can_wait=can_wait)
+    way = PromotionKind.FENCING if accept_loss else PromotionKind.PLANNED
     services = tuple(answer["services"]) if "services" in answer else None
     question = f"Stop the writes on {paired.peer}, and take them here?"
-    return Plan(way, paired.peer, tuple(lines), question, term=paired.term, services=services, can_wait=can_wait)
+    return PromotionPlan(
+        way, paired.peer, tuple(lines), question, term=paired.term, services=services, can_wait=can_wait
+    )
 
 
-def with_application(project: Project, promotion: Plan, *, start: bool | None, is_asked: bool) -> Plan:
+def with_application(
+    project: Project, promotion: PromotionPlan, *, start: bool | None, is_asked: bool
+) -> PromotionPlan:
     """Return the plan, extended by what happens to the application.
 
     The application's start is no question of its own: a script may answer only one.
@@ -138,10 +146,10 @@ def with_application(project: Project, promotion: Plan, *, start: bool | None, i
         if start:
             raise Refused("only an adopted application can be started", hint="omit --start-application")
         is_agreed = False
-    elif promotion.way is Way.TAKE_BACK:
+    elif promotion.way is PromotionKind.TAKE_BACK:
         services, term = tuple(stopping.stopped_services(project)), paired.term + 2
         is_agreed = is_asked or bool(services)  # haop has stopped them
-    elif promotion.way is Way.RESUME:
+    elif promotion.way is PromotionKind.RESUME:
         is_agreed, term = False, paired.term
         if (earlier := CONSENT_TO_START.read(project)) and earlier.term == term:
             is_agreed, services = True, earlier.services
@@ -153,8 +161,8 @@ def with_application(project: Project, promotion: Plan, *, start: bool | None, i
     )
 
 
-def _application_lines(project: Project, promotion: Plan) -> Iterator[str]:
-    is_hand_over = promotion.way in {Way.PLANNED, Way.FENCING}
+def _application_lines(project: Project, promotion: PromotionPlan) -> Iterator[str]:
+    is_hand_over = promotion.way in {PromotionKind.PLANNED, PromotionKind.FENCING}
     if not promotion.starts_application:
         if is_hand_over:
             offer = "; or let haop do that: --start-application" if override_of(project) else ""
@@ -169,10 +177,10 @@ def _application_lines(project: Project, promotion: Plan) -> Iterator[str]:
         yield "with sync_strict it starts only when this machine has a standby"
 
 
-def _image_lines(project: Project, promotion: Plan) -> Iterator[str]:
-    if not override_of(project) or promotion.way in {Way.RESUME, Way.TAKE_BACK}:
+def _image_lines(project: Project, promotion: PromotionPlan) -> Iterator[str]:
+    if not override_of(project) or promotion.way in {PromotionKind.RESUME, PromotionKind.TAKE_BACK}:
         return
-    if not running_services.of_source(project.records):
+    if not running_services.read_source(project.records):
         yield f"{promotion.peer} has not reported its images: check that those on this machine are the same"
         return
     images = service_images.ServiceImages(project, Containers("", None))
@@ -194,13 +202,13 @@ def require_still_silent(cluster: Cluster) -> None:
     )
     try:
         with suppress(Refused):  # that is an answer, too
-            ask(cluster.project, request, CHECK_SECONDS)
+            ask_peer(cluster.project, request, CHECK_SECONDS)
     except ConnectionFailed:
         return
     raise Refused(f"{paired.peer} answers again; nothing was promoted", hint="for a new plan: haop promote")
 
 
-def ask(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
+def ask_peer(project: Project, request: Mapping[str, Any], seconds: float) -> Any:
     """Send a request of the hand-over to the other machine, and return the answer."""
     paired = pairing.read(project.records)
     try:
@@ -237,8 +245,8 @@ def _obstacle(cluster: Cluster, paired: Pairing, answer: Mapping[str, Any]) -> R
         return None
     if node.service.state is State.RUNNING or node.service.is_restarting:
         # Only the link knows the source's last passwords, and the node may be restarting for a setting.
-        follower.await_contact(cluster.project, follower.is_settled)
-        contact = pairing.contact(cluster.project.records)
+        follower.await_contact(cluster.project, follower.is_caught_up_or_stuck)
+        contact = pairing.read_contact(cluster.project.records)
         here = contact.own.position if contact else None
         is_fresh = cluster.runtime.state(LINK).state is State.RUNNING
         if is_fresh and here and here.is_streaming and here.system == answer["system"]:
@@ -246,24 +254,24 @@ def _obstacle(cluster: Cluster, paired: Pairing, answer: Mapping[str, Any]) -> R
     return Refused(f"{node.name} does not stream from {paired.peer}", hint=f"see why: haop status; {anyway}")
 
 
-def _plan_alone(cluster: Cluster, paired: Pairing, why: str, *, accept_loss: bool) -> Plan:
+def _plan_alone(cluster: Cluster, paired: Pairing, why: str, *, accept_loss: bool) -> PromotionPlan:
     project, last = cluster.project, last_commit.find(cluster)
-    contact = pairing.contact(project.records)
-    facts = [f"{paired.peer} does not answer ({why})", findings.last_commit(last)]
+    contact = pairing.read_contact(project.records)
+    facts = [f"{paired.peer} does not answer ({why})", findings.describe_last_commit(last)]
     facts += _time_of_files(project, paired)
-    facts += [f"the last contact was at {findings.moment(contact.seen_at)}"] if contact and contact.theirs else []
+    facts += [f"the last contact was at {findings.format_utc(contact.seen_at)}"] if contact and contact.theirs else []
     if not accept_loss:
         hint = f"if it is lost, make sure that it is off; to go on without its newer commits: {ACCEPT_LOSS}"
         raise Refused("; ".join(facts), hint=hint)
     facts.append("unlogged tables will be empty, and replication slots and later ALTER SYSTEM settings are lost")
     facts += _differing_files(project, paired.term)
-    facts += lacking(project, paired, can_wait=False)
-    return Plan(
-        Way.ALONE,
+    facts += describe_missing(project, paired, can_wait=False)
+    return PromotionPlan(
+        PromotionKind.ALONE,
         paired.peer,
         tuple(facts),
         _peer_off_question(paired),
-        needs_word=True,
+        must_confirm_peer_off=True,
         term=paired.term,
         last_commit=last,
     )
@@ -275,28 +283,28 @@ def _time_of_files(project: Project, paired: Pairing) -> Iterator[str]:
     The time is not taken from the contact record: the file sync goes on while this machine's link is stopped.
     """
     if _syncs_files(project):
-        yield findings.last_files(sync_status.of_term(project.records, paired.term))
+        yield findings.describe_last_sync(sync_status.read_for_term(project.records, paired.term))
     elif project.spec.application.service:
         yield "haop keeps no copy of the application's files here"
 
 
 def _differing_files(project: Project, term: int) -> Iterator[str]:
-    status = sync_status.of_term(project.records, term)
+    status = sync_status.read_for_term(project.records, term)
     if _syncs_files(project) and status:
-        yield from differences(status)
+        yield from promotion_warnings(status)
     if status and status.set_aside:
         yield containers.set_aside_warning(project)
-    if mounts := coverage.uncopyable(project):
+    if mounts := coverage.unsyncable_mounts(project):
         yield f"haop cannot copy these mounts, so their files are not here: {', '.join(mounts)}"
 
 
-def lacking(project: Project, paired: Pairing, *, can_wait: bool) -> Iterator[str]:
+def describe_missing(project: Project, paired: Pairing, *, can_wait: bool) -> Iterator[str]:
     """Name the mounts and images that this follower lacks.
 
     Raises:
         Refused: a mount is not copied, and the promotion can wait. Compose would mount an empty volume instead.
     """
-    for finding in coverage.of_follower(project, paired):
+    for finding in coverage.follower_findings(project, paired):
         if can_wait and finding.code == coverage.NOT_COPIED:
             hint = Hint(f"{finding.hint}; or go on without those files: {ACCEPT_LOSS}", includes=[finding.hint])
             raise Refused(finding.message, hint=hint)
@@ -315,15 +323,19 @@ def _peer_off_question(paired: Pairing) -> str:
     )
 
 
-def _plan_take_back(project: Project, paired: Pairing, *, accept_loss: bool) -> Plan:
+def _plan_take_back(project: Project, paired: Pairing, *, accept_loss: bool) -> PromotionPlan:
     try:
-        has_conceded = ask(project, {"ask": "concede", "term": 0}, CHECK_SECONDS)["stage"] == Stage.FOLLOWER
+        has_conceded = ask_peer(project, {"ask": "concede", "term": 0}, CHECK_SECONDS)["stage"] == Stage.FOLLOWER
     except ConnectionFailed as error:
         if accept_loss:
             lines = (f"{paired.peer} does not answer ({error.message})", "what was written there will be missing here")
-            return Plan(Way.TAKE_BACK, paired.peer, lines, _peer_off_question(paired), needs_word=True)
+            return PromotionPlan(
+                PromotionKind.TAKE_BACK, paired.peer, lines, _peer_off_question(paired), must_confirm_peer_off=True
+            )
         hint = f"if it is lost, make sure that it is off; to go on without what was written there: {ACCEPT_LOSS}"
         raise Refused(f"{paired.peer} does not answer ({error.message}), and may take writes", hint=hint) from error
     if not has_conceded:
         raise Refused(f"{paired.peer} takes the writes", hint="first get its commits: haop follow; then: haop promote")
-    return Plan(Way.TAKE_BACK, paired.peer, (f"{paired.peer} was not promoted",), "Take the writes here again?")
+    return PromotionPlan(
+        PromotionKind.TAKE_BACK, paired.peer, (f"{paired.peer} was not promoted",), "Take the writes here again?"
+    )

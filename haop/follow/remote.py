@@ -117,5 +117,5 @@ class Remote:
             return kind(f"{self.host}: {document['error']}", hint=hint if is_no_project or document["hint"] else None)
         if error.returncode == 127:  # the shell's code for an unknown command
             return Refused(f"{self.login} has no command haop", hint="put it on the PATH of that user's login")
-        hint = f"this must work without a question: {self._destination.to_type('true')}"
+        hint = f"this must work without a question: {self._destination.command_for_hint('true')}"
         return HostUnreachable(f"ssh to {self.host} has failed: {error.reason}", hint=hint)

@@ -20,7 +20,7 @@ from haop.system.dialogue import Operator
 
 
 @dataclass(frozen=True, slots=True)
-class TurnAround:
+class RejoinPlan:
     """The plan of a former source, which follows with the data that it has."""
 
     root: Path
@@ -32,7 +32,7 @@ class TurnAround:
         return (f"this cluster follows {self.paired.peer}, with one node; {discarded}",)
 
 
-def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnAround:
+def resolve_source(start: Path, port: int | None, *, changes_files: bool) -> str | RejoinPlan:
     """Return what `haop follow` without a URL acts on: the recorded URL, or the plan of a former source.
 
     Raises:
@@ -60,10 +60,10 @@ def resume(start: Path, port: int | None, *, changes_files: bool) -> str | TurnA
         raise Refused(
             f"the copy of files is set up through ssh, and this machine has no URL of {paired.peer}", hint=hint
         )
-    return TurnAround(root, paired)
+    return RejoinPlan(root, paired)
 
 
-def lines(plan: setup.Plan | TurnAround) -> tuple[str, ...]:
+def plan_lines(plan: setup.FollowPlan | RejoinPlan) -> tuple[str, ...]:
     """Return the lines of the plan, including the stop of the application."""
     if _stops_application(plan):
         files = "its files become those of the other machine; what only this one has is kept"
@@ -72,16 +72,16 @@ def lines(plan: setup.Plan | TurnAround) -> tuple[str, ...]:
 
 
 def run(
-    plan: setup.Plan | TurnAround, open_locked: Callable[[Path], Cluster], operator: Operator
+    plan: setup.FollowPlan | RejoinPlan, open_locked: Callable[[Path], Cluster], operator: Operator
 ) -> tuple[Cluster, Assessment]:
     """Have the operator confirm the plan, and make this machine the follower.
 
     `open_locked` opens the cluster of a project folder, and holds its lock.
     """
-    if isinstance(plan, TurnAround):
+    if isinstance(plan, RejoinPlan):
         return _turn_around(open_locked(plan.root), plan, operator)
     stops_application = _stops_application(plan)
-    operator.tell(lines(plan))
+    operator.tell(plan_lines(plan))
     if plan.deletes_data:
         operator.confirm_in_person(f"Delete the data on this machine, and follow {plan.remote.host}?")
     else:
@@ -125,20 +125,20 @@ def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: boo
     return "the clone has replaced the old data, and streams"
 
 
-def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tuple[Cluster, Assessment]:
+def _turn_around(cluster: Cluster, plan: RejoinPlan, operator: Operator) -> tuple[Cluster, Assessment]:
     paired = plan.paired
-    if (primary := divergence.successor(cluster.project)) and divergence.is_other_database(cluster, primary.system):
+    if (primary := divergence.peer_primary(cluster.project)) and divergence.is_other_database(cluster, primary.system):
         hint = f"clone it, with its image: haop follow ssh://USER@{paired.peer}/FOLDER"
         raise Refused(f"{paired.peer} has another database than this machine", hint=hint)
     stops_application = _stops_application(plan)
     if paired.stage is Stage.DEMOTED or stops_application:
         _save_diverged_wal(cluster, operator)
-        operator.tell(lines(plan))
+        operator.tell(plan_lines(plan))
         operator.confirm(f"Follow {paired.peer}?")
     if stops_application:
         _stop_application(cluster, operator)
-    cluster, assessment = follower.turn_around(cluster, operator)
-    if synced_mounts.active(cluster.project):
+    cluster, assessment = follower.become_follower(cluster, operator)
+    if synced_mounts.read_if_enabled(cluster.project):
         containers.sync_now(cluster, operator)
         renew_images(cluster.project, operator)
         follower.await_contact(cluster.project, lambda _contact: True)
@@ -146,16 +146,16 @@ def _turn_around(cluster: Cluster, plan: TurnAround, operator: Operator) -> tupl
     return cluster, assessment
 
 
-def _stops_application(plan: setup.Plan | TurnAround) -> bool:
+def _stops_application(plan: setup.FollowPlan | RejoinPlan) -> bool:
     """Return whether the application must stop here: on a former source it would write into the synced mounts."""
-    if isinstance(plan, setup.Plan) and (plan.is_new or not plan.application):
+    if isinstance(plan, setup.FollowPlan) and (plan.is_new or not plan.application):
         return False
-    root = plan.root if isinstance(plan, TurnAround) else plan.site.root
+    root = plan.root if isinstance(plan, RejoinPlan) else plan.site.root
     paired = pairing.read(project.records_of(root))
     if not (paired and paired.term):  # no promotion has happened
         return False
     found = project.load(root)
-    if isinstance(plan, TurnAround) and not synced_mounts.active(found):
+    if isinstance(plan, RejoinPlan) and not synced_mounts.read_if_enabled(found):
         return False
     return paired.stage is Stage.DEMOTED or bool(stopping.running_services(found))
 
@@ -163,14 +163,14 @@ def _stops_application(plan: setup.Plan | TurnAround) -> bool:
 def _stop_application(cluster: Cluster, operator: Operator) -> None:
     with operator.step("stop the application"):
         stopping.stop(cluster.project)
-        stopping.retire(cluster.project)
+        stopping.keep_stopped(cluster.project)
 
 
 def _warn_of_set_aside_files(cluster: Cluster, operator: Operator) -> None:
     if (
         (state := sync_status.read(cluster.project.records))
         and state.set_aside
-        and synced_mounts.active(cluster.project)
+        and synced_mounts.read_if_enabled(cluster.project)
     ):
         operator.warn(containers.set_aside_warning(cluster.project))
 

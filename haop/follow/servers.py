@@ -45,7 +45,7 @@ def address(name: str) -> Endpoint:
     return Endpoint(f"{name}.replication", 5432)
 
 
-class Servers:
+class NodeSessions:
     """Keeps a session on each node."""
 
     def __init__(self) -> None:

@@ -11,8 +11,8 @@ from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError, Refused
 from haop.file_sync import containers, synced_mounts
 from haop.follow.application import readiness, starting
-from haop.follow.application.service_images import summary, way_out
-from haop.follow.promotion_plan import Plan, Way
+from haop.follow.application.service_images import stale_hint, stale_message
+from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.follow.records import CONSENT_TO_START, Consent
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
@@ -38,7 +38,7 @@ class Serving:
     The methods are in the order of their use. A failure of the application does not end the promotion.
     """
 
-    def __init__(self, project: Project, plan: Plan, operator: Operator) -> None:
+    def __init__(self, project: Project, plan: PromotionPlan, operator: Operator) -> None:
         self._project, self._plan, self._operator = project, plan, operator
         self._application = starting.Application(project, plan.services or ()) if override_of(project) else None
         self._was_tried = False
@@ -68,7 +68,7 @@ class Serving:
         if self._application and self._plan.can_wait:  # in an emergency no image may delay the database
             if self._plan.starts_application:
                 self._create(self._application)
-            elif synced_mounts.active(self._project):
+            elif synced_mounts.read_if_enabled(self._project):
                 self._application.get_images(self._url(), self._operator)
         with tolerated("the pooler will start later"):
             _start_poolers(Cluster.of(cluster.project.whole), self._operator)
@@ -94,7 +94,7 @@ class Serving:
         return True
 
     @contextmanager
-    def despite_errors(self) -> Iterator[None]:
+    def serve_on_error(self) -> Iterator[None]:
         """Serve the clients if the block fails after this machine has claimed the writes, and re-raise the error.
 
         An error after the promotion must not leave the application stopped on both machines.
@@ -126,7 +126,7 @@ class Serving:
     def _url(self) -> str | None:
         """Return the other machine's URL for ssh, unless the operator has just said that it is off."""
         paired = pairing.read(self._project.records)
-        return paired.url if paired and self._plan.way is not Way.ALONE else None
+        return paired.url if paired and self._plan.way is not PromotionKind.ALONE else None
 
     def _create(self, application: starting.Application) -> None:
         paired, without = (
@@ -135,8 +135,8 @@ class Serving:
         )
         assert paired
         if failures := application.get_images(self._url(), self._operator):
-            message = "; ".join(f"{summary([image], paired)}: {why}" for image, why in failures.items())
-            raise Refused(message, hint=way_out(failures, paired) + f"; {without}")
+            message = "; ".join(f"{stale_message([image], paired)}: {why}" for image, why in failures.items())
+            raise Refused(message, hint=stale_hint(failures, paired) + f"; {without}")
         try:
             application.create(self._operator)
         except HaopError as error:
@@ -146,7 +146,9 @@ class Serving:
     def _start(self, application: starting.Application) -> None:
         plan, operator = self._plan, self._operator
         with tolerated("the application's restart policies were not restored", HaopError, OSError):
-            stopping.undo(self._project, starts=plan.starts_application and plan.way is Way.TAKE_BACK)
+            stopping.restore_containers(
+                self._project, starts=plan.starts_application and plan.way is PromotionKind.TAKE_BACK
+            )
         if not plan.starts_application:
             self.command = application.services.command()
             operator.announce(f"the database takes writes; start the application now: {self.command}")

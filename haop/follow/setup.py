@@ -18,13 +18,13 @@ from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
 from haop.file_sync import plan as file_sync_plan
 from haop.file_sync.records import SYNCED_MOUNTS
-from haop.follow import divergence, files, findings, follower, image_transfer, new_data, stored
+from haop.follow import divergence, findings, follower, image_transfer, peer_files, project_files, reclone
 from haop.follow.application import copied_folder, running_services
 from haop.follow.application import setup as application_setup
 from haop.follow.application.setup import SyncOptions
-from haop.follow.files import FollowerSite
-from haop.follow.offer import Admission, Offer, stamp
+from haop.follow.offer import Admission, Offer, folder_stamp
 from haop.follow.prerequisites import require_guard_service
+from haop.follow.project_files import FollowerSite
 from haop.follow.remote import Remote
 from haop.guard import config as guard
 from haop.model import named_folder
@@ -55,7 +55,7 @@ _DISK_FACTOR, _DISK_BYTES = 1.1, 2**28  # the data, and room for WAL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class FollowPlan:
     """What `haop follow` will do."""
 
     remote: Remote
@@ -69,7 +69,7 @@ class Plan:
     deletes_data: bool = False  # of another database than the source's, although that was not upgraded
 
 
-def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress: Progress) -> Plan:
+def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress: Progress) -> FollowPlan:
     """Ask the source, examine this machine, and return the plan of `haop follow`. Changes nothing.
 
     Raises:
@@ -88,17 +88,17 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
     if offer.architecture != (ours := engine.architecture(docker.client)):
         message = f"this machine has the architecture {ours}, but the data of {remote.host} are of {offer.architecture}"
         raise Refused(message, hint="choose a machine with the same architecture")
-    spec, source = files.specification(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
+    spec, source = project_files.parse_spec(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
     original = AdoptionRecord.parse(offer.files.get(ADOPTION.in_project))
     root = _project_folder(start.resolve(), spec, original)
-    location.require_trusted_place(root)
+    location.require_trusted_destination(root)
     if _is_new(root, offer, spec):
         planned, is_clone = _plan_new_follower(remote, offer, root, source, options), True
         adoption = planned.site.copy.record if planned.site.copy else None
     else:
         planned, is_clone = _plan_existing_follower(remote, offer, root, source, options)
         adoption = AdoptionRecord.read(root)
-    spec = files.specification(planned.text)
+    spec = project_files.parse_spec(planned.text)
     with engine.translate_errors("ask Docker for its folder"):
         docker_root = docker.client.info()["DockerRootDir"]
     data = next((each for each in spec.application.volumes.values() if each.startswith("/")), docker_root)
@@ -106,7 +106,7 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
     if planned.keys["files"]:
         if not (adoption and adoption.override):
             raise Refused(f"{root} has no record of the adoption", hint="write it again from the cluster: haop join")
-        sync_plan = application_setup.examine(
+        sync_plan = application_setup.plan_file_sync(
             remote, offer, root, spec, adoption, adds_mounts=bool(options.files), progress=progress
         )
         file_sync_plan.require_disk(sync_plan, docker_root, {data: int(offer.bytes * _DISK_FACTOR)} if is_clone else {})
@@ -114,19 +114,19 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
     return replace(planned, lines=(*_plan_lines(planned, free, is_clone=is_clone), *_file_sync_lines(planned)))
 
 
-def write_project(planned: Plan, progress: Progress) -> None:
+def write_project(planned: FollowPlan, progress: Progress) -> None:
     """Get the image, and write the files of a new follower."""
     paired = Pairing(stage=Stage.FOLLOWER, peer=planned.remote.host, url=planned.remote.url)
     if planned.is_new:
         image = image_transfer.provide_for_nodes(planned.remote, planned.offer.image, progress)
-        files.write(planned.offer, planned.site, files.with_image(planned.text, image), paired)
+        project_files.write(planned.offer, planned.site, project_files.with_image(planned.text, image), paired)
         base = {name: planned.offer.files[name] for name in (CONFIG, ENV)}
-        stored.write(planned.site.root / DOT_HAOP, BASE_FILES, base)
+        peer_files.write(planned.site.root / DOT_HAOP, BASE_FILES, base)
     elif not pairing.read(records := records_of(planned.site.root)):
         pairing.write(records, paired)
 
 
-def run(cluster: Cluster, planned: Plan, progress: Operator) -> tuple[Cluster, status.Assessment]:
+def run(cluster: Cluster, planned: FollowPlan, progress: Operator) -> tuple[Cluster, status.Assessment]:
     """Pair the two machines, clone, and copy the files. The caller holds the project's lock.
 
     Raises:
@@ -144,12 +144,12 @@ def run(cluster: Cluster, planned: Plan, progress: Operator) -> tuple[Cluster, s
             _prepare_promotion(Cluster.of(cluster.project.whole), progress)
         _pair(cluster, planned, progress)
         image = image_transfer.provide_for_nodes(planned.remote, planned.offer.image, progress)
-        if new_data.is_needed(cluster, planned.offer):
+        if reclone.is_needed(cluster, planned.offer):
             pairing.update(cluster.project.records, lambda paired: replace(paired, stage=Stage.FOLLOWER))
-            cluster = new_data.replace_data(cluster.in_its_role(), planned.offer, image, progress)
+            cluster = reclone.replace_data(cluster.in_its_role(), planned.offer, image, progress)
         else:
-            cluster = cluster.edited(Edit(CONFIG, partial(files.with_image, name=image)))
-        cluster, assessment = follower.turn_around(cluster, progress)
+            cluster = cluster.edited(Edit(CONFIG, partial(project_files.with_image, name=image)))
+        cluster, assessment = follower.become_follower(cluster, progress)
         if planned.application:  # last: the database is protected, however long this takes
             application_setup.first_sync(cluster, planned.application, progress)
             database_service.create(cluster, progress)
@@ -159,15 +159,15 @@ def run(cluster: Cluster, planned: Plan, progress: Operator) -> tuple[Cluster, s
     return cluster, assessment
 
 
-def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, options: SyncOptions) -> Plan:
+def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, options: SyncOptions) -> FollowPlan:
     spec, original = (
-        files.specification(offer.files[CONFIG]),
+        project_files.parse_spec(offer.files[CONFIG]),
         AdoptionRecord.parse(offer.files.get(ADOPTION.in_project)),
     )
     name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
     if name in applied_volume.clusters():
         raise Refused(f"this machine has a cluster {name} already", hint="run the command in its folder")
-    survey, copied = application_setup.wanted(options, offer, link_of(spec), is_new=True), None
+    survey, copied = application_setup.survey_to_sync(options, offer, link_of(spec), is_new=True), None
     if original and survey:
         copied = application_setup.expected_folder(original, survey, root, name)
     elif original and original.override and original.done:
@@ -176,16 +176,16 @@ def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoin
         FollowerSite(root=root, name=name, source=source, copy=copied),
         _follow_keys(source, options.exclude, has_files=bool(survey)),
     )
-    text = toml_text.with_table(files.configuration(offer, site), TABLE, keys)
+    text = toml_text.with_table(project_files.follower_config(offer, site), TABLE, keys)
     if survey and copied:
         text = application_setup.with_node_mounts(text, survey, copied)
-    _require_empty_volume(Containers("", None), files.specification(text))
-    return Plan(remote=remote, offer=offer, site=site, text=text, is_new=True, keys=keys)
+    _require_empty_volume(Containers("", None), project_files.parse_spec(text))
+    return FollowPlan(remote=remote, offer=offer, site=site, text=text, is_new=True, keys=keys)
 
 
 def _plan_existing_follower(
     remote: Remote, offer: Offer, root: Path, source: Endpoint, options: SyncOptions
-) -> tuple[Plan, bool]:
+) -> tuple[FollowPlan, bool]:
     """Return the plan for a folder that has a cluster already, and whether the cluster is cloned again."""
     project = load(root)
     if not desired_configuration.problem(project):
@@ -194,17 +194,17 @@ def _plan_existing_follower(
     if adoption and adoption.override and relocation.has_moved(adoption.override, root):
         raise Refused(f"the application's folder is no longer {adoption.override.project.folder}", hint=only_up())
     link = link_of(project.spec)
-    survey = application_setup.wanted(options, offer, link, is_new=False)
+    survey = application_setup.survey_to_sync(options, offer, link, is_new=False)
     keys = _follow_keys(source, (*(link.exclude if link else ()), *options.exclude), has_files=bool(survey))
-    is_clone = new_data.is_needed(Cluster.of(project), offer)
-    planned = Plan(
+    is_clone = reclone.is_needed(Cluster.of(project), offer)
+    planned = FollowPlan(
         remote=remote,
         offer=offer,
         site=FollowerSite(root=root, name=project.spec.name, source=source, copy=None),
         text=toml_text.with_table(project.config, TABLE, keys),
         is_new=False,
         keys=keys,
-        deletes_data=is_clone and files.specification(offer.files[CONFIG]).postgres <= project.spec.postgres,
+        deletes_data=is_clone and project_files.parse_spec(offer.files[CONFIG]).postgres <= project.spec.postgres,
     )
     return planned, is_clone
 
@@ -229,7 +229,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
     Raises:
         Refused: it has a cluster that takes writes.
     """
-    if stamp(root) == offer.stamp:
+    if folder_stamp(root) == offer.stamp:
         raise Refused(f"{root} is the source's own folder", hint="run haop follow on the second machine, in a copy")
     if not (root / CONFIG).exists() and identity.project_folder_of(records_of(root)) != root:
         if taken := [name for name in (".env", "stack") if (root / name).exists() and not (root / DOT_HAOP).is_dir()]:
@@ -244,7 +244,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
         return False
     with tolerated(f"the cluster in {root} could not be examined", HaopError, ValueError):
-        name = files.specification((root / CONFIG).read_text(encoding="utf-8")).name
+        name = project_files.parse_spec((root / CONFIG).read_text(encoding="utf-8")).name
         one_shot = Containers(name, None).inspect(bundle.APPLY)
         is_elsewhere = one_shot and preflight.project_folder_of(one_shot) != str(root)
         if (
@@ -269,7 +269,7 @@ def _has_only_standbys(cluster: Cluster) -> bool:
 def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
     for volume in spec.application.volumes.values():
         is_folder = volume.startswith("/")
-        if files.has_files(Path(volume)) if is_folder else volumes.exists(docker.client, volume):
+        if project_files.has_files(Path(volume)) if is_folder else volumes.exists(docker.client, volume):
             hint = (
                 "move it away"
                 if is_folder
@@ -291,10 +291,10 @@ def _require_disk(path: Path, offer: Offer) -> int | None:
     return free
 
 
-def _plan_lines(planned: Plan, free: int | None, *, is_clone: bool) -> Iterator[str]:
+def _plan_lines(planned: FollowPlan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     offer, site, host = planned.offer, planned.site, planned.remote.host
-    spec, link = files.specification(planned.text), link_of(files.specification(planned.text))
-    postgres = files.specification(offer.files[CONFIG]).postgres
+    spec, link = project_files.parse_spec(planned.text), link_of(project_files.parse_spec(planned.text))
+    postgres = project_files.parse_spec(offer.files[CONFIG]).postgres
     yield f"follow {host} from {site.root}: PostgreSQL {postgres}, {size(offer.bytes)}"
     if planned.is_new:
         yield f"copy its haop.toml, passwords, CA and image; {spec.nodes[0].name} becomes a standby that serves reads"
@@ -321,12 +321,12 @@ def _plan_lines(planned: Plan, free: int | None, *, is_clone: bool) -> Iterator[
         yield f"add haop's lines for the service {site.copy.lines.service} to {Path(site.copy.lines.file).name}"
 
 
-def _file_sync_lines(planned: Plan) -> Iterator[str]:
+def _file_sync_lines(planned: FollowPlan) -> Iterator[str]:
     if planned.application:
         yield from file_sync_plan.describe(planned.application)
         return
-    site, spec = planned.site, files.specification(planned.text)
-    if (theirs := link_of(files.specification(planned.offer.files[CONFIG]))) and theirs.files:
+    site, spec = planned.site, project_files.parse_spec(planned.text)
+    if (theirs := link_of(project_files.parse_spec(planned.offer.files[CONFIG]))) and theirs.files:
         yield "end the copy of the application's files; no file is deleted"
     mounted = (source for source, _, _ in spec.compose.mounts) if planned.is_new else ()
     if others := dict.fromkeys((*(site.copy.other_volumes if site.copy else ()), *mounted)):
@@ -335,7 +335,7 @@ def _file_sync_lines(planned: Plan) -> Iterator[str]:
         yield "for a copy of the application's files: haop follow --files"
 
 
-def _sync_for_nodes(cluster: Cluster, planned: Plan, progress: Progress) -> None:
+def _sync_for_nodes(cluster: Cluster, planned: FollowPlan, progress: Progress) -> None:
     """Run a first sync before the nodes are created, if they mount a synced path.
 
     Docker would create a folder in place of a missing file.
@@ -368,7 +368,7 @@ def _prepare_promotion(whole: Cluster, progress: Progress) -> None:
     apply(whole, progress)
 
 
-def _pair(cluster: Cluster, planned: Plan, progress: Progress) -> None:
+def _pair(cluster: Cluster, planned: FollowPlan, progress: Progress) -> None:
     records, remote, link = cluster.project.records, planned.remote, link_of(cluster.project.spec)
     assert link
     request: dict[str, object] = {
@@ -382,7 +382,7 @@ def _pair(cluster: Cluster, planned: Plan, progress: Progress) -> None:
         admitted = converted(
             remote.ask(request | {"port": planned.site.source.port, "peer_port": link.port}, report), Admission
         )
-    stored.write(records, PEER_FILES, admitted.files)
+    peer_files.write(records, PEER_FILES, admitted.files)
     if (before := pairing.read(records)) and before.peer_certificate != admitted.certificate:
         running_services.forget_source(records)
     facts = {"peer_certificate": admitted.certificate, "term": admitted.term, "url": remote.url}

@@ -14,10 +14,10 @@ from haop.application import stopping
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
-from haop.follow import announcement, configuration, divergence, passwords
+from haop.follow import announcement, config_merge, divergence, passwords
 from haop.follow.application import reporting
 from haop.follow.application.lease import Lease
-from haop.follow.follower import stop_resting
+from haop.follow.follower import stop_source_services
 from haop.follow.records import GUARD_SOCKET
 from haop.model.application_report import ServicesReport
 from haop.model.config.sidecar import LINK
@@ -61,20 +61,20 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
                 reconciled = paired
             if paired.stage is Stage.FOLLOWER:
                 with suppress(OSError):
-                    configuration.note_agreement(project)
+                    config_merge.advance_merge_base(project)
                 if time.monotonic() - lent_at > _LEND_SECONDS:
                     lent_at = time.monotonic()
                     with tolerated("the node may lack the source's passwords", HaopError, OSError):
-                        passwords.lend_to_node(cluster)
+                        passwords.update_node_passfile(cluster)
             if time.monotonic() - reported_at > _REPORT_SECONDS:
                 reported_at = time.monotonic()
                 with tolerated("the application's images were not examined", HaopError, OSError):
-                    reporting.renew(project, paired, cluster.runtime.containers(LINK))
-            lease.tend(paired.stage)
-            announcement.renew(project)
+                    reporting.update_report(project, paired, cluster.runtime.containers(LINK))
+            lease.reconcile_application(paired.stage)
+            announcement.announce_work(project)
             if paired.stage.has_one_node != project.spec.follows:
                 _LOG.info("the cluster has another role: the guard restarts")
-                announcement.of_new_role(project, paired)
+                announcement.record_hand_over(project, paired)
                 until.set()
             with suppress(TimeoutError):
                 _serve(cluster, lease, listener.accept()[0])
@@ -90,7 +90,7 @@ def fence(cluster: Cluster) -> list[str]:
     due = [name for name in due if not states[name].fenced or states[name].state is not State.STOPPED]
     for name in due:
         runtime.data.fence(name)
-    stop_resting(cluster, sidecars_only=True)
+    stop_source_services(cluster, sidecars_only=True)
     return due
 
 
@@ -108,7 +108,7 @@ def complete_demotion(cluster: Cluster, progress: Progress) -> Divergence | None
     fence(cluster)
     if paired.divergence or paired.is_ended:  # then the rewind keeps the WAL
         return paired.divergence
-    if not (primary := divergence.successor(project)):
+    if not (primary := divergence.peer_primary(project)):
         raise Refused(f"{paired.peer} has no primary yet", hint="see its state there: haop status")
     with progress.step("keep the WAL that only this machine has"):
         return divergence.save_wal(cluster, paired, primary)
@@ -118,13 +118,13 @@ def _reconcile_stage(cluster: Cluster, paired: Pairing) -> bool:
     """Fence, save WAL or follow, as the pairing's stage requires; return whether nothing is left to do."""
     project = cluster.project
     if paired.stage is Stage.SOURCE and paired.awaits_divergence:
-        if found := divergence.take_report(project, paired):
+        if found := divergence.record_peer_divergence(project, paired):
             record(project, "guard returned", f"{paired.peer} is fenced; {found.summary} had not arrived here")
         return False
     if paired.stage is Stage.DEMOTED:
         if fenced := fence(cluster):  # without the lock: no command may delay it
             record(project, "guard superseded", f"{paired.peer} was promoted; fenced {', '.join(fenced)}")
-        if not paired.divergence and not project.spec.follows and (primary := divergence.successor(project)):
+        if not paired.divergence and not project.spec.follows and (primary := divergence.peer_primary(project)):
             with guard_hold.guard_may_act(project) as allowed:
                 if allowed and pairing.read(project.records) == paired:
                     divergence.save_wal(cluster, paired, primary)
@@ -141,7 +141,7 @@ def _start_as_follower(cluster: Cluster) -> None:
     """Stop the source's services, and start the fenced first node as a standby, as after a planned hand-over."""
     runtime, name = cluster.runtime, cluster.project.spec.nodes[0].name
     assert runtime.data
-    stop_resting(cluster)
+    stop_source_services(cluster)
     found = runtime.state(name)
     if found.fenced and found.state is State.STOPPED and not (found.needs_rebuild or runtime.data.rebuilding(name)):
         runtime.data.readmit(name)
@@ -157,7 +157,7 @@ def _serve(cluster: Cluster, lease: Lease, connection: socket.socket) -> None:
             answer = _answer(cluster, lease, request)
         except HaopError as error:
             answer = channel.refusal(error)
-        connection.sendall(channel.line(answer))
+        connection.sendall(channel.encode_line(answer))
 
 
 def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -168,7 +168,7 @@ def _answer(cluster: Cluster, lease: Lease, request: Mapping[str, Any]) -> Mappi
     if not paired or paired.stage not in {Stage.SOURCE, Stage.YIELDED} or project.spec.follows:
         raise Refused("it does not take the writes", hint="see its state there: haop status")
     if request["ask"] == "services":
-        report = reporting.renew(project, paired, cluster.runtime.containers(LINK))
+        report = reporting.update_report(project, paired, cluster.runtime.containers(LINK))
         return asdict(report or ServicesReport(term=paired.term))
     if request["ask"] == "keep-application-stopped":
         return lease.renew()
@@ -182,13 +182,13 @@ def _answer_unless_busy(
     cluster: Cluster, lease: Lease, paired: Pairing, request: Mapping[str, Any]
 ) -> Mapping[str, Any]:
     project = cluster.project
-    if running := locks.command(project):
+    if running := locks.command_record(project):
         raise Refused(f"haop {running.get('command')} is running there", hint="wait for its end")
     unfinished.require_allowed(project, "promote", changing=True)
     if request["ask"] == "stop-application":
         return lease.begin()
     if request["ask"] == "yield":
-        with guard_hold.acting(project, _ACTION_SECONDS):
+        with guard_hold.acquire_for_guard(project, _ACTION_SECONDS):
             if request.get("needs_lease"):
                 lease.require_unbroken()
             return _yield_writes(cluster, paired, accept_loss=not request["must_follow"])

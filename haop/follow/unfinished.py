@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from haop.model.finding import Finding, Severity
 from haop.peer.settings import link_of
 from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, in_progress, interrupted
+from haop.project.unfinished import Unfinished, in_progress, interrupted_finding
 from haop.state.core import pairing
 from haop.state.core.pairing import Stage
 
@@ -17,8 +17,10 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
     if not (paired := pairing.read(project.records)):
         return
     if paired.stage is Stage.PROMOTING:
-        found = interrupted("interrupted: haop promote", "complete it: haop promote")
-        yield Unfinished(in_progress("haop promote").finding if locks.command(project) else found, _ALLOWED_COMMANDS)
+        found = interrupted_finding("interrupted: haop promote", "complete it: haop promote")
+        yield Unfinished(
+            in_progress("haop promote").finding if locks.command_record(project) else found, _ALLOWED_COMMANDS
+        )
     elif paired.stage is Stage.YIELDED:
         message = f"this cluster has stopped for a hand-over to {paired.peer}, which is not complete"
         hint = f"complete it on {paired.peer}: haop promote; or take the writes back here: haop promote"

@@ -51,7 +51,7 @@ class Actions:
         for reserve in (
             partial(intent.reserve, project),
             self._operations.reserve,
-            partial(guard_hold.prepare, project),
+            partial(guard_hold.create_lock_files, project),
         ):
             self._attempt("disk space for records", reserve)
 

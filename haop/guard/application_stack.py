@@ -19,7 +19,7 @@ from haop.engines.base import ignore_event
 from haop.errors import HaopError, Refused
 from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.guard.records import STOPPED_WITH_STACK
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.sidecar import LINK
 from haop.model.service import Request, State
 from haop.operations import down
@@ -28,7 +28,7 @@ from haop.project import Project, guard_hold, locks
 from haop.project.audit import audited
 from haop.state.core.failover import PAUSE_REPLACING, PAUSE_STOPPED
 from haop.system.tolerance import tolerated
-from haop.system.waiting import meanwhile, wait_until
+from haop.system.waiting import repeat_in_background, wait_until
 
 _LOG = logging.getLogger(__name__)
 _ENDPOINT = PrimaryEndpoint.name
@@ -73,7 +73,9 @@ def follow(cluster: Cluster, until: threading.Event) -> None:
         elif cluster.project.spec.application.stops_nodes and not until.wait(_ENGINE_SECONDS):
             _tell(cluster, "stopping")
             try:
-                with meanwhile(lambda: _tell(cluster, "stopping"), repeat(_BEAT_SECONDS), name="stop of the nodes"):
+                with repeat_in_background(
+                    lambda: _tell(cluster, "stopping"), repeat(_BEAT_SECONDS), name="stop of the nodes"
+                ):
                     result = _stop(cluster, at)
             except (HaopError, OSError) as error:
                 result = f"nodes may still run, so a copy of the volume is not safe: {error}"
@@ -90,9 +92,12 @@ def _after_commands(project: Project) -> Iterator[None]:
     A running command could start nodes on a volume that is said to be at rest, and has its own order of starts.
     """
     wait_until(
-        lambda: not locks.command(project), deadline=_ACTION_SECONDS, pause=0.2, waiting_for="a command of haop to end"
+        lambda: not locks.command_record(project),
+        deadline=_ACTION_SECONDS,
+        pause=0.2,
+        waiting_for="a command of haop to end",
     )
-    with guard_hold.acting(project, _ACTION_SECONDS):
+    with guard_hold.acquire_for_guard(project, _ACTION_SECONDS):
         yield
 
 
@@ -115,7 +120,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         if _runs_since(cluster, at):
             outcome.detail = "the endpoint runs again; the nodes were not stopped"
             return None
-        if not ((pause := guard_hold.paused(project)) and not pause.until):
+        if not ((pause := guard_hold.current_pause(project)) and not pause.until):
             guard_hold.pause(project, None, PAUSE_STOPPED)
         STOPPED_WITH_STACK.write(project, at.isoformat())
         with tolerated("after a prune, only haop up can start the nodes"):
@@ -162,7 +167,7 @@ def _has_all_wal(cluster: Cluster, standby: str, primary: str) -> bool:
     with suppress(HaopError), cluster.connected(standby) as connection:  # the caller reports an incomplete volume
         found = control.parse(cluster.runtime.data.read(primary, control.PATH) or b"")
         return found.clean and wait_until(
-            lambda: replication.received(connection, found.checkpoint),
+            lambda: replication.has_received(connection, found.checkpoint),
             deadline=_LAST_BYTES_SECONDS,
             waiting_for="the last WAL",
         )
@@ -176,11 +181,13 @@ def _start(cluster: Cluster) -> None:
     if not since and runtime.has_placeholders():  # the record was lost with the state directory
         since = datetime.fromtimestamp(0, UTC)
     if not since:
-        if project.spec.compose.networks and not guard_hold.reason(project):
+        if project.spec.compose.networks and not guard_hold.idle_reason(project):
             for node in project.spec.nodes:
                 runtime.reconnect(node.name)
         return
-    if not _runs_since(cluster, since) or ((pause := guard_hold.paused(project)) and pause.why == PAUSE_REPLACING):
+    if not _runs_since(cluster, since) or (
+        (pause := guard_hold.current_pause(project)) and pause.why == PAUSE_REPLACING
+    ):
         return
     try:
         with _after_commands(project), audited(project, "guard start with stack"):
@@ -225,7 +232,7 @@ def _tell(cluster: Cluster, *arguments: str) -> None:
 
 
 def _note(cluster: Cluster) -> PurePosixPath:
-    return PurePosixPath(layout(cluster.project.spec.postgres).mount, _INCOMPLETE)
+    return PurePosixPath(image_layout(cluster.project.spec.postgres).mount, _INCOMPLETE)
 
 
 def _read(project: Project) -> list[str]:

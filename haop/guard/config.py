@@ -11,7 +11,7 @@ from haop.model.config.table import Table
 from haop.model.service import Service
 from haop.state import directory
 from haop.system.clock import TIME_SCALE
-from haop.system.files import built, shipped
+from haop.system.files import built_image_tag, shipped
 
 STOP_SECONDS = 60  # it completes its current action first
 # Those that templates/guard/guard.sh.j2 keeps, and those with which it changes its user.
@@ -26,7 +26,7 @@ def image(*, with_prometheus: bool = False) -> dict[str, Any]:
     """Return the fields of a `Service` that runs haop's code."""
     files = {f"monitoring/{name}": image_folder() / name for name in ("Dockerfile", "requirements.txt")}
     return {
-        "image": built("haop-monitoring" if with_prometheus else "haop-guard", *files.values()),
+        "image": built_image_tag("haop-monitoring" if with_prometheus else "haop-guard", *files.values()),
         "build": "./monitoring",
         "arguments": {} if with_prometheus else {"PROMETHEUS": "no"},
         "files": files,

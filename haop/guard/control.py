@@ -34,7 +34,7 @@ def overview(cluster: Cluster) -> Overview:
     project = cluster.project
     if not cluster.deployment.has_guard:
         raise Refused(limits.GUARD.reason, hint=limits.GUARD.instead)
-    guard, idle_reason = process.running_guard(project), guard_hold.reason(project)
+    guard, idle_reason = process.running_guard(project), guard_hold.idle_reason(project)
     newest = (event for event in project.newest_events() if event.action.startswith("guard"))
     events = [*islice(newest, 5)][::-1]
     state, stalled = (process.status_of(project, guard), process.stalled(project, guard)) if guard else ({}, None)

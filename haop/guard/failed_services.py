@@ -50,7 +50,7 @@ def _may_start(cluster: Cluster) -> bool:
     It may not on a demoted machine, nor on replaced data before `haop up` has prepared the backups for them.
     """
     project = cluster.project
-    if locks.command(project) or guard_hold.reason(project):
+    if locks.command_record(project) or guard_hold.idle_reason(project):
         return False
     return has_its_role(project) and not backups_await_up(project)
 

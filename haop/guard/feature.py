@@ -13,7 +13,7 @@ from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
 from haop.project import guard_hold
-from haop.project.placement import NotPlaced
+from haop.project.placement import PlacementFailed
 from haop.state.core.configuration import Placement
 from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
@@ -43,7 +43,7 @@ class GuardFeature(Feature):
             NotPlaced: the guard does not start as a service.
         """
         project = cluster.project
-        guard_hold.end_stop(project)
+        guard_hold.resume_after_stop(project)
         application_stack.forget(project)
         cron.verify(project)
         if cluster.deployment.has_service_network:
@@ -140,7 +140,7 @@ def _start_or_stop(cluster: Cluster) -> None:
     except HaopError as error:
         if not project.spec.guard_is_service:
             raise
-        raise NotPlaced(error.message, replace(project.placement, no_service=error.message)) from error
+        raise PlacementFailed(error.message, replace(project.placement, no_service=error.message)) from error
 
 
 def _not_a_service(cluster: Cluster) -> Iterator[Finding]:
@@ -152,7 +152,7 @@ def _not_a_service(cluster: Cluster) -> Iterator[Finding]:
 
 
 def _paused(cluster: Cluster) -> Iterator[Finding]:
-    if pause := guard_hold.paused(cluster.project):
+    if pause := guard_hold.current_pause(cluster.project):
         yield Finding(
             code="guard-paused",
             severity=Severity.INFO if pause.until else Severity.WARNING,

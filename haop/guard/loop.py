@@ -38,7 +38,7 @@ from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
 from haop.guard.stops import Stops
-from haop.logical.feature import keep_until
+from haop.logical.feature import sync_slots_until
 from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
@@ -103,7 +103,7 @@ class Guard:
     def run(self, until: threading.Event) -> None:
         """Run until the event is set, another guard has taken over, or the project is gone."""
         if self._is_service:
-            guard_exit.note_start(self._cluster.project)
+            guard_exit.record_start(self._cluster.project)
         self._actions.prepare()
         self._actions.report_late_start()
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
@@ -128,7 +128,7 @@ class Guard:
         if spec.has_link:
             self._supervise_features(until)
         if spec.logical and not spec.follows:
-            run_supervised("logical slots", partial(keep_until, self._cluster, until), until, self._problems)
+            run_supervised("logical slots", partial(sync_slots_until, self._cluster, until), until, self._problems)
         if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
             run_supervised("monitoring", self._run_monitoring, until, self._problems)
         while not until.is_set():
@@ -145,7 +145,7 @@ class Guard:
     def _end(self) -> None:
         if self._is_service:
             guard_exit.announce(self._cluster.project)
-        if copy := mirror.containing(self._cluster.project.records):
+        if copy := mirror.for_path(self._cluster.project.records):
             copy.catch_up()
 
     def _mirror_state(self, until: threading.Event) -> None:
@@ -246,7 +246,9 @@ class Guard:
         is_stopped = bool(self._stops and self._stops.is_stopped())
         self._check_maintenance(is_stopped=is_stopped)
         # Even during a pause nothing may serve fenced data.
-        if not (is_stopped or self._is_undecided) and (not self._view.busy or guard_hold.paused(self._cluster.project)):
+        if not (is_stopped or self._is_undecided) and (
+            not self._view.busy or guard_hold.current_pause(self._cluster.project)
+        ):
             self._step()
         self._write_status()
 
@@ -279,11 +281,11 @@ class Guard:
 
     def _check_maintenance(self, *, is_stopped: bool) -> None:
         project, before = self._cluster.project, self._drill
-        reason = self._other_machine.why_wait() or guard_hold.reason(project)
+        reason = self._other_machine.why_wait() or guard_hold.idle_reason(project)
         reason = reason or ("the stack is stopped" if is_stopped else None)
-        self._claimed, now = claims.claimed(project), time.monotonic()
+        self._claimed, now = claims.claimed_services(project), time.monotonic()
         self._view = self._view.with_pause(reason, now).with_claims(self._claimed, now)
-        self._drill = intent.drill(project)
+        self._drill = intent.drill_started_at(project)
         if before and self._drill != before:
             self._view = self._view.after_drill()
 
@@ -364,7 +366,11 @@ class Guard:
             if primary and node.streamed > since and node.source == primary.name:
                 self._attempt("finish rejoin", partial(self._finish_rejoin, name, now - since))
         is_denied = any(node.alive_at > node.answered for node in self._view.nodes.values())  # as with new passwords
-        if now >= self._configuration_due and (primary or is_denied) and not locks.command(self._cluster.project):
+        if (
+            now >= self._configuration_due
+            and (primary or is_denied)
+            and not locks.command_record(self._cluster.project)
+        ):
             self._configuration_due = now + _CONFIGURATION_SECONDS
             self._attempt("apply", self._bring_into_effect)
         if not primary:
@@ -400,7 +406,7 @@ class Guard:
                 # The stack may have been stopped since the decision.
                 if not allowed or not self._lock.keep() or (self._stops and self._stops.is_recorded()):
                     return
-                if self._other_machine.why_wait() or claims.claimed(self._cluster.project) != self._claimed:
+                if self._other_machine.why_wait() or claims.claimed_services(self._cluster.project) != self._claimed:
                     return
                 if self._is_service:
                     own_container.beat(_ACTION_SECONDS)

@@ -30,7 +30,7 @@ class OtherMachine:
         if pairing.is_lost(self._records):
             return "the record of which machine takes the writes is missing"
         if found and time.monotonic() < self._undecided_until:
-            contact = pairing.contact(self._records)
+            contact = pairing.read_contact(self._records)
             if not (contact and contact.is_decided and abs(time.time() - contact.at) < _FRESH_SECONDS):
                 return f"the nodes wait to hear whether {found.peer} was promoted"
             self._undecided_until = 0.0

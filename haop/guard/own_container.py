@@ -8,7 +8,7 @@ from haop.cluster import Cluster
 from haop.guard.records import VERSION_IN_EFFECT
 from haop.project import Project, applied
 from haop.system import state_file
-from haop.system.clock import moment
+from haop.system.clock import current_moment
 
 _BEAT = Path("/tmp/beat")  # noqa: S108 - in the container's memory; templates/guard/guard.sh.j2 reads it
 
@@ -33,7 +33,7 @@ def state_directory_stamp(project: Project) -> int | None:
 def beat(seconds: float) -> None:
     """Tell the watchdog that the guard hangs, unless it calls this again within so many seconds."""
     with suppress(OSError):
-        state_file.replace(_BEAT, f"{moment().seconds + seconds:.0f}\n", durable=False)
+        state_file.replace(_BEAT, f"{current_moment().seconds + seconds:.0f}\n", durable=False)
 
 
 def is_in_effect(project: Project) -> bool:

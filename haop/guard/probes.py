@@ -30,7 +30,7 @@ from haop.postgres.connection import (
     BoundedConnection,
     Unanswered,
     classify_sqlstate,
-    opened,
+    open_session,
     query,
     statement_failure,
 )
@@ -352,7 +352,7 @@ class ProbeConnection:
         """
         try:
             if self._connection is None:
-                self._connection = opened(self._endpoint, self._login, name="haop guard")
+                self._connection = open_session(self._endpoint, self._login, name="haop guard")
                 require_node(self._connection, self._spec, self._name)
                 self._statement = f"PREPARE pulse AS {query('guard/pulse')}; EXECUTE pulse".encode()
             if not self._waiting:
@@ -377,7 +377,7 @@ def try_connect(cluster: Cluster, name: str) -> None:
     Raises:
         Unanswered: the server refused the connection or did not answer.
     """
-    with opened(cluster.runtime.endpoint(name), cluster.accounts.admin, name="haop guard") as connection:
+    with open_session(cluster.runtime.endpoint(name), cluster.accounts.admin, name="haop guard") as connection:
         try:
             require_node(connection, cluster.project.spec, name)
             connection.execute("SELECT 1")

@@ -21,7 +21,7 @@ from haop.guard.records import GUARD_LOG, GUARD_STATUS, ROTATED_GUARD_LOG
 from haop.model.config import limits
 from haop.project import CONFIG, ENV, Project, claims, guard_hold, locks
 from haop.system import package, pids, state_file
-from haop.system.clock import moment
+from haop.system.clock import current_moment
 from haop.system.priority import Priority
 from haop.system.programs import spawn
 from haop.system.waiting import wait_until
@@ -91,7 +91,7 @@ class GuardLock:
         self._project = project
         self._record = record
         self._opened = ExitStack()
-        self._lock: locks.Held | None = None
+        self._lock: locks.HeldLock | None = None
 
     def acquire(self) -> bool:
         """Take the lock; False if another process holds it."""
@@ -123,7 +123,7 @@ def hold_lock(project: Project, priority: Priority = _DEFAULT_PRIORITY) -> Itera
     Raises:
         Refused: another guard is running.
     """
-    now = moment()
+    now = current_moment()
     record = {
         "since": now.wall.isoformat(timespec="seconds"),
         "runs_with": _digest(project),
@@ -176,7 +176,7 @@ def write_status(project: Project, status: Mapping[str, Any]) -> None:
     Raises:
         OSError: the file cannot be written.
     """
-    now = moment()
+    now = current_moment()
     document = {
         "at": now.wall.isoformat(timespec="milliseconds"),
         "pid": os.getpid(),
@@ -207,7 +207,7 @@ def stalled(project: Project, guard: GuardProcess) -> str | None:
     """Return why a running guard does not work; None if it works."""
     if pids.is_stopped(guard.pid):
         return f"process {guard.pid} is stopped by a signal"
-    status, now = status_of(project, guard), moment()
+    status, now = status_of(project, guard), current_moment()
     boot, beat = (status["boot"], status["beat"]) if "beat" in status else (guard.boot, guard.began)
     silent = now.seconds - float(beat)
     if boot == now.boot and silent > STALLED_SECONDS and status.get("doing", IDLE) == IDLE:
@@ -284,7 +284,7 @@ def stop(project: Project) -> GuardProcess | None:
     if project.spec.guard_is_service or (running and running.is_service):
         service.stop(Cluster.of(project))
     targets = {running.pid: running.process} if running and not running.is_service else {}
-    for pid in pids.running(argv(project)[1:], project.root):
+    for pid in pids.find_by_arguments(argv(project)[1:], project.root):
         targets.setdefault(pid, pids.identity(pid))
     for pid, process in targets.items():
         pids.send_signal(pid, process, signal.SIGTERM)

@@ -17,7 +17,7 @@ def keep_until(project: Project, until: threading.Event, *, is_service: bool) ->
     """
     while not until.is_set():
         state_volume.complete_refill(project)
-        if copy := mirror.containing(project.records):
+        if copy := mirror.for_path(project.records):
             copy.catch_up()
             copy.prune()
         if is_service:

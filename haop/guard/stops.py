@@ -65,11 +65,11 @@ class Stops:
 
     def _pause_if_all_stop(self) -> None:
         project, runtime = self._cluster.project, self._cluster.runtime
-        pause = guard_hold.paused(project)
+        pause = guard_hold.current_pause(project)
         # haop's own commands stop nodes, too. At the end of a timed pause the guard would start the nodes.
-        if guard_hold.command(project) or (pause and not pause.until):
+        if guard_hold.holding_command(project) or (pause and not pause.until):
             return
-        if claims.claimed(project).issuperset(self._requested):
+        if claims.claimed_services(project).issuperset(self._requested):
             return
         now = time.monotonic()
         due = {*self._requested, *(name for name, at in self._replaced_at.items() if now - at < _REPLACE_SECONDS)}
@@ -99,7 +99,7 @@ class Stops:
         return False
 
     def is_recorded(self) -> bool:
-        pause = guard_hold.paused(self._cluster.project)
+        pause = guard_hold.current_pause(self._cluster.project)
         return self._is_unrecorded or (pause is not None and pause.why in {PAUSE_DOWN, PAUSE_STOPPED})
 
     def is_stopped(self) -> bool:
@@ -117,7 +117,7 @@ class Stops:
                     _LOG.info("the nodes were started again: the guard watches")
                     self._is_unrecorded = False
                     if self.is_recorded():
-                        guard_hold.end_stop(self._cluster.project)
+                        guard_hold.resume_after_stop(self._cluster.project)
         return True
 
     def _have_started(self, now: float) -> bool:

@@ -44,7 +44,7 @@ def text(project: Project) -> str:
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
     from haop.project import rendering, template_values  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
-    owner, variables = privileges.owner(project.root), _variables(project)
+    owner, variables = privileges.controlling_user(project.root), _variables(project)
     values: template_values.GuardUnit = {
         "mark": _mark(project),
         "cluster": project.spec.name,
@@ -59,7 +59,7 @@ def text(project: Project) -> str:
         "user": owner.name if _is_system_unit() and owner else "",
         "target": _SYSTEM_TARGET if _is_system_unit() else _USER_TARGET,
     }
-    return rendering.unit(values)
+    return rendering.guard_unit(values)
 
 
 def path(project: Project) -> Path:
@@ -185,7 +185,7 @@ def _boot_link(unit: Path) -> Path:
 
 def _variables(project: Project) -> dict[str, str]:
     variables = process.inherited_environment()
-    if _is_system_unit() and privileges.owner(project.root):
+    if _is_system_unit() and privileges.controlling_user(project.root):
         variables = {name: value for name, value in variables.items() if name not in _LOGIN_VARIABLES}
     printable = {name: value for name, value in variables.items() if f"{name}{value}".isprintable()}
     if wrong := next((name for name in _PUBLIC if name in variables and name not in printable), None):
@@ -219,14 +219,14 @@ def _needs_restart(project: Project) -> bool:
 
 def _stop_other_guard(project: Project) -> None:
     """Stop a guard that was started by `haop up` or by hand; as the owner of the folder if haop runs as root."""
-    if _is_system_unit() and (owner := privileges.owner(project.root)):
+    if _is_system_unit() and (owner := privileges.controlling_user(project.root)):
         run((sys.executable, "-P", "-m", "haop", "-C", str(project.root), "guard", "stop"), run_as=owner, cwd=Path("/"))
     else:
         process.stop(project)
 
 
 def _running_guard(project: Project) -> GuardProcess | None:
-    owner = privileges.owner(project.root) if _is_system_unit() else None
+    owner = privileges.controlling_user(project.root) if _is_system_unit() else None
     with owner.files() if owner else nullcontext():
         return process.running_guard(project)
 

@@ -36,7 +36,7 @@ def slot_sync(cluster: Cluster) -> closing[SlotSync]:
     return closing(SlotSync(slot_sync_settings(spec, cluster.secrets, admin, cluster.runtime.endpoint)))
 
 
-def keep_until(cluster: Cluster, until: threading.Event) -> None:
+def sync_slots_until(cluster: Cluster, until: threading.Event) -> None:
     """Synchronize the slots until the event is set.
 
     The sync goes on while a command runs: a consumer must not wait for a standby that the command stops.

@@ -31,7 +31,7 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
 def slot_sync_settings(
     spec: ClusterSpec, secrets: Secrets, superuser: Login, endpoint: Callable[[str], Endpoint]
 ) -> Settings:
-    common = {**superuser.parameters(), "options": session.options(session.superuser_settings(spec.postgres))}
+    common = {**superuser.parameters(), "options": session.libpq_options(session.superuser_settings(spec.postgres))}
     places = {node: endpoint(node.name) for node in spec.nodes}
     return {
         "nodes": {

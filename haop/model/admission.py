@@ -38,7 +38,7 @@ def configured_networks(hosts_spec: HostsSpec) -> tuple[str, ...]:
     )
 
 
-def merged(
+def merge_allowlists(
     lists: Iterable[Admitted], observed: Mapping[str, Collection[str]], hosts_spec: HostsSpec, mark: str
 ) -> Admitted:
     """Merge allowlists, keeping the newest entry of each operator and of each host that `haop.toml` names.

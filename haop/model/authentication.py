@@ -80,7 +80,7 @@ def _escaped(word: str) -> str:
     return word.replace("\\", "\\\\").replace(":", "\\:")
 
 
-def admin_of(env: Mapping[str, str]) -> tuple[str, str]:
+def admin_credentials(env: Mapping[str, str]) -> tuple[str, str]:
     """Return the name and the password of the superuser that haop logs in as, from the keys of `.env`."""
     return (ADMIN, env[ADMIN_KEY]) if env.get(ADMIN_KEY) else ("postgres", env["POSTGRES_PASSWORD"])
 

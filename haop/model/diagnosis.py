@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from haop.model.server import Slot
-from haop.model.settings import Pending
+from haop.model.settings import PendingSetting
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ class ServerFacts:
 
     in_recovery: bool
     settings: Mapping[str, str]  # as pg_settings has them, sizes in bytes
-    pending: tuple[Pending, ...] = ()  # take effect after a restart
+    pending: tuple[PendingSetting, ...] = ()  # take effect after a restart
     overridden: tuple[str, ...] = ()  # set by ALTER SYSTEM, not by haop
     rules: tuple[HbaRule, ...] = ()
     verifiers: Mapping[str, str] = field(default_factory=dict, repr=False)  # role to its password in pg_authid

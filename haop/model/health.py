@@ -7,19 +7,19 @@ from enum import StrEnum
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
-from haop.model.server import Role, Server, version
+from haop.model.server import Role, Server, format_version
 from haop.model.service import Problem, ServiceState, State, start_hint
-from haop.model.settings import ARCHIVE, quorum
+from haop.model.settings import ARCHIVE, synchronous_standby_names
 from haop.model.status import (
     FULL,
     ClusterStatus,
     NoAnswer,
     Reachable,
     Unreachable,
-    blockage,
-    put_back_error,
-    refusal,
-    remedy,
+    blocked_ports_message,
+    refusal_hint,
+    refusal_message,
+    replaced_data_error,
 )
 from haop.model.text import size
 
@@ -91,7 +91,12 @@ def _fences(status: ClusterStatus) -> Iterator[Finding]:
 
 def _blocked(status: ClusterStatus) -> Iterator[Finding]:
     if nodes := status.blocked:
-        yield Finding(code="port-blocked", severity=Severity.ERROR, message=blockage(nodes), hint=remedy(nodes[0]))
+        yield Finding(
+            code="port-blocked",
+            severity=Severity.ERROR,
+            message=blocked_ports_message(nodes),
+            hint=refusal_hint(nodes[0]),
+        )
 
 
 def _primaries(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
@@ -99,7 +104,7 @@ def _primaries(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     if status.refusing_primary:
         return  # reported by its own finding
     if not primaries and (put_back := [node.name for node in status.nodes if node.service.put_back]):
-        hint = put_back_error(put_back[0]).hint
+        hint = replaced_data_error(put_back[0]).hint
         yield Finding(code="no-primary", severity=Severity.ERROR, message="no node accepts writes", hint=hint)
     elif not primaries and status.standbys:
         yield Finding(
@@ -159,7 +164,7 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             code="versions-differ",
             severity=Severity.WARNING,
             message="the nodes run different PostgreSQL versions: "
-            + ", ".join(f"{node.name} {version(node.server.version_num)}" for node in nodes),
+            + ", ".join(f"{node.name} {format_version(node.server.version_num)}" for node in nodes),
             hint="install the same minor version for every node, then restart them: haop upgrade",
         )
     elif versions and (major := min(versions) // 10000) != spec.postgres:
@@ -257,7 +262,7 @@ def commits_wait(spec: ClusterSpec, primary: Server) -> bool:
 
 
 def _sync(spec: ClusterSpec, primary: Reachable) -> Iterator[Finding]:
-    if primary.server.synchronous_standby_names in {"", quorum([ARCHIVE])}:
+    if primary.server.synchronous_standby_names in {"", synchronous_standby_names([ARCHIVE])}:
         yield Finding(
             code="sync-unsatisfied",
             severity=Severity.ERROR if spec.sync_strict else Severity.WARNING,
@@ -321,7 +326,7 @@ def _node(status: ClusterStatus, spec: NodeSpec) -> Iterator[Finding]:
         case _ if node.service.intruder:
             return  # reported as fence-broken
         case _ if node.service.put_back:
-            error = put_back_error(node.name)
+            error = replaced_data_error(node.name)
             yield Finding(
                 code="files-put-back", severity=Severity.ERROR, node=node.name, message=error.message, hint=error.hint
             )
@@ -339,8 +344,8 @@ def _unreachable(node: Unreachable) -> Finding:
             code="connections-full" if node.code == FULL else "refuses-haop",
             severity=Severity.ERROR,
             node=node.name,
-            message=refusal(node),
-            hint=remedy(node),
+            message=refusal_message(node),
+            hint=refusal_hint(node),
         )
     hint: str
     match node.service:
@@ -540,7 +545,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
         if spec.sidecars[name].is_guard:  # it has findings of its own
             continue
         if name in unmounted and (wal := spec.sidecars[name].wal):
-            yield not_mounted(spec, name, str(wal.parent))
+            yield not_mounted_finding(spec, name, str(wal.parent))
         elif name in unmounted and any(spec.sidecars[each].wal for each in unmounted):
             continue  # the offsite backup needs the same folder
         elif service.state is not State.RUNNING:
@@ -567,7 +572,7 @@ def _sidecars(spec: ClusterSpec, sidecars: Mapping[str, ServiceState]) -> Iterat
             )
 
 
-def not_mounted(spec: ClusterSpec, name: str, folder: str) -> Finding:
+def not_mounted_finding(spec: ClusterSpec, name: str, folder: str) -> Finding:
     """Return the warning that a sidecar is down because its folder is not mounted."""
     then = f"{name} then starts by itself" if spec.hosts or spec.guard.enabled else Hint("then: haop up", "up")
     return Finding(

@@ -91,25 +91,25 @@ def superuser_sql(*statements: str, node: str | None = None, database: str | Non
     return " ".join(words)
 
 
-def identifier(name: str) -> str:
+def quote_identifier(name: str) -> str:
     """Quote a name for the SQL of a hint; always, because the name may be a keyword."""
     return '"' + name.replace('"', '""') + '"'
 
 
-def for_each(statement: str, names: Iterable[str]) -> str:
+def sql_for_each(statement: str, names: Iterable[str]) -> str:
     """Return an SQL statement repeated for each name, with the quoted name filled in.
 
-    >>> print(for_each("DROP ROLE {0}", ["user", 'a"b']))
+    >>> print(sql_for_each("DROP ROLE {0}", ["user", 'a"b']))
     DROP ROLE "user"; DROP ROLE "a""b"
     """
-    return "; ".join(statement.format(identifier(name)) for name in names)
+    return "; ".join(statement.format(quote_identifier(name)) for name in names)
 
 
 def tablespace_removal(*names: str) -> str:
     """Return the steps that empty and drop tablespaces."""
     kinds = ("TABLE", "INDEX", "MATERIALIZED VIEW")
     moves = "; ".join(f"ALTER {kind} ALL IN TABLESPACE {{0}} SET TABLESPACE pg_default" for kind in kinds)
-    return f"in each database: {for_each(moves, names)}; then {for_each('DROP TABLESPACE {0}', names)}"
+    return f"in each database: {sql_for_each(moves, names)}; then {sql_for_each('DROP TABLESPACE {0}', names)}"
 
 
 def with_folder(hint: str, haop: str) -> str:

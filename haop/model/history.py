@@ -77,7 +77,7 @@ def compare(one: History, other: History) -> int:
     return (first > second) - (first < second)
 
 
-def order(histories: Mapping[str, History]) -> list[str]:
+def most_advanced_first(histories: Mapping[str, History]) -> list[str]:
     """Return the nodes' names, the most advanced WAL first. Equal nodes keep their order."""
     key = cmp_to_key(compare)
     return sorted(histories, key=lambda name: key(histories[name]), reverse=True)

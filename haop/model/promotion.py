@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
-from haop.model.history import History, order
+from haop.model.history import History, most_advanced_first
 from haop.model.settings import ARCHIVE
 from haop.model.status import ClusterStatus
 from haop.model.text import size
@@ -34,7 +34,7 @@ class Confirmations:
 
 
 @dataclass(frozen=True, slots=True)
-class Copy:
+class KnownWal:
     """What is known about the WAL of a node, or of the archive."""
 
     history: History
@@ -45,7 +45,7 @@ class Copy:
         return f"{self.history}{'' if self.exact else ' or later'}"
 
 
-class Accept(IntEnum):
+class AcceptedLoss(IntEnum):
     """The loss that a promotion may cause."""
 
     NOTHING = 0
@@ -64,7 +64,7 @@ class Verdict:
     unknown: tuple[str, ...] = ()  # the nodes whose WAL could show that nothing is lost
 
 
-def may_promote(record: Confirmations, name: str, copies: Mapping[str, Copy], accept: Accept) -> Verdict:
+def may_promote(record: Confirmations, name: str, copies: Mapping[str, KnownWal], accept: AcceptedLoss) -> Verdict:
     """Return whether a node may become the primary.
 
     Every other primary must be fenced, or its lease must have ended.
@@ -80,7 +80,7 @@ def may_promote(record: Confirmations, name: str, copies: Mapping[str, Copy], ac
         instead = [other for other in ahead if copies[other].eligible and not own.is_rival(copies[other].history)]
         other = (instead or ahead)[0]
         return Verdict(
-            allowed=accept is Accept.LOSS and not instead,
+            allowed=accept is AcceptedLoss.LOSS and not instead,
             risk=_difference(name, own, other, copies[other].history),
             ahead=other,
             rival=own.is_rival(copies[other].history),
@@ -104,13 +104,13 @@ def may_promote(record: Confirmations, name: str, copies: Mapping[str, Copy], ac
             f"{' or '.join(sorted(record.primaries - known)) or 'the last primary'} may have later commits",
         )
     return Verdict(
-        allowed=accept is not Accept.NOTHING,
+        allowed=accept is not AcceptedLoss.NOTHING,
         risk=f"{name} may lack acknowledged writes: {why}",
         unknown=(*unknown, *sorted(record.primaries - known)),
     )
 
 
-def _ahead(own: History, copies: Mapping[str, Copy]) -> Iterator[str]:
+def _ahead(own: History, copies: Mapping[str, KnownWal]) -> Iterator[str]:
     for other in most_advanced(copies):
         if own.is_behind(copies[other].history) or own.is_rival(copies[other].history):
             yield other
@@ -128,20 +128,22 @@ def _difference(name: str, own: History, other: str, theirs: History) -> str:
     return f"{other} has {size(theirs.end - own.end)} of WAL that {name} lacks"
 
 
-def most_advanced(copies: Mapping[str, Copy]) -> list[str]:
+def most_advanced(copies: Mapping[str, KnownWal]) -> list[str]:
     """Return the names of the WAL's holders, the most advanced first."""
-    return order({name: copy.history for name, copy in copies.items()})
+    return most_advanced_first({name: copy.history for name, copy in copies.items()})
 
 
-def standby_copies(status: ClusterStatus) -> dict[str, Copy]:
+def standby_wal(status: ClusterStatus) -> dict[str, KnownWal]:
     """Return what is known about the WAL of each standby that answers.
 
     Of equal ones, the first has the least left to replay.
     """
     standbys = sorted(status.standbys, key=lambda node: -node.server.lsn.position)
-    return {node.name: Copy(History.of(node.server), exact=node.server.knows_wal_end) for node in standbys}
+    return {node.name: KnownWal(History.of(node.server), exact=node.server.knows_wal_end) for node in standbys}
 
 
-def after_salvage(copies: Mapping[str, Copy], name: str, own: History, sources: frozenset[str]) -> dict[str, Copy]:
+def after_salvage(
+    copies: Mapping[str, KnownWal], name: str, own: History, sources: frozenset[str]
+) -> dict[str, KnownWal]:
     """Return `copies` as they are once the node `name` has all WAL of `sources`, and so the history `own`."""
-    return {**copies, **dict.fromkeys(sources, Copy(own, eligible=False)), name: replace(copies[name], history=own)}
+    return {**copies, **dict.fromkeys(sources, KnownWal(own, eligible=False)), name: replace(copies[name], history=own)}

@@ -120,10 +120,10 @@ class Server:
         return f"replay is delayed by {self.delay} (recovery_min_apply_delay)" if self.delay else None
 
 
-def version(number: int) -> str:
+def format_version(number: int) -> str:
     """Format PostgreSQL's version number as MAJOR.MINOR.
 
-    >>> version(150018)
+    >>> format_version(150018)
     '15.18'
     """
     return f"{number // 10000}.{number % 10000}"

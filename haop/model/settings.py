@@ -8,7 +8,7 @@ Line"). haop sets nothing in an application's session.
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from haop.model.versions import nearest
+from haop.model.versions import nearest_version
 
 # A standby must have at least the primary's value of these (PostgreSQL's documentation, "Hot Standby", 27.4.3).
 HOT_STANDBY_LIMITS = frozenset(
@@ -59,7 +59,7 @@ ARCHIVE = "haop_archive"  # the archive's name as a receiver of WAL, and that of
 
 
 @dataclass(frozen=True, slots=True)
-class Pending:
+class PendingSetting:
     """A setting that was changed in the files and needs a restart."""
 
     name: str
@@ -87,7 +87,7 @@ class Pending:
 class Restarts:
     """Everything that needs a restart: settings by node, and containers that were created from an older stack."""
 
-    settings: Mapping[str, tuple[Pending, ...]]
+    settings: Mapping[str, tuple[PendingSetting, ...]]
     outdated: tuple[str, ...] = ()
 
     @property
@@ -95,7 +95,7 @@ class Restarts:
         """The nodes that need a restart for their settings."""
         return tuple(name for name, pending in self.settings.items() if pending)
 
-    def of(self, name: str) -> tuple[Pending, ...]:
+    def of(self, name: str) -> tuple[PendingSetting, ...]:
         """Return the pending settings of one node."""
         return self.settings.get(name, ())
 
@@ -135,12 +135,12 @@ class Restarts:
 
 def session_settings(major: int) -> Mapping[str, str]:
     """Return the settings of a session of any of haop's roles on a server of that major version."""
-    return {**_COMMON, **({"transaction_timeout": "0"} if nearest(major).transaction_timeout else {})}
+    return {**_COMMON, **({"transaction_timeout": "0"} if nearest_version(major).transaction_timeout else {})}
 
 
 def superuser_settings(major: int) -> Mapping[str, str]:
     """Return the settings of a superuser's session. A login event trigger may refuse sessions."""
-    triggers = {"event_triggers": "off"} if nearest(major).login_triggers else {}
+    triggers = {"event_triggers": "off"} if nearest_version(major).login_triggers else {}
     return {**session_settings(major), **_SUPERUSER, **triggers}
 
 
@@ -166,26 +166,26 @@ def psql_settings(*, superuser: bool, public: bool, login: str = SUPERUSER) -> M
     return {"search_path": search_path, "role": role, "local_preload_libraries": ""} if superuser else {}
 
 
-def options(settings: Mapping[str, str]) -> str:
-    r"""Format settings for libpq's `options` and PGOPTIONS.
+def libpq_options(settings: Mapping[str, str]) -> str:
+    r"""Format settings for libpq's `libpq_options` and PGOPTIONS.
 
-    >>> options({"default_transaction_isolation": "read committed", "default_tablespace": ""})
+    >>> libpq_options({"default_transaction_isolation": "read committed", "default_tablespace": ""})
     '-c default_transaction_isolation=read\\ committed -c default_tablespace='
     """
     escaped = {name: value.replace(" ", "\\ ") for name, value in settings.items()}
     return " ".join(f"-c {name}={value}" for name, value in escaped.items())
 
 
-def quorum(names: Iterable[str]) -> str:
+def synchronous_standby_names(names: Iterable[str]) -> str:
     """Return the `synchronous_standby_names` that waits for any one of these standbys.
 
     With the archive, it waits for all names.
 
-    >>> quorum(["db3", "db2"])
+    >>> synchronous_standby_names(["db3", "db2"])
     'ANY 1 ("db2", "db3")'
-    >>> quorum(["haop_archive", "db2"])
+    >>> synchronous_standby_names(["haop_archive", "db2"])
     'ANY 2 ("db2", "haop_archive")'
-    >>> quorum([])
+    >>> synchronous_standby_names([])
     ''
     """
     quoted = [f'"{name}"' for name in sorted(names)]

@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from haop.errors import Degraded, HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
-from haop.model.history import History, order
+from haop.model.history import History, most_advanced_first
 from haop.model.lsn import Lsn
 from haop.model.server import Fork, Role, Sender, Server, Slot
 from haop.model.service import Endpoint, ServiceState, State
@@ -99,7 +99,9 @@ class ClusterStatus:
     def primaries(self) -> tuple[Reachable, ...]:
         """The nodes that accept writes and are not fenced, the most advanced first. More than one is a split brain."""
         nodes = {node.name: node for node in self._of(Role.PRIMARY)}
-        return tuple(nodes[name] for name in order({name: History.of(node.server) for name, node in nodes.items()}))
+        return tuple(
+            nodes[name] for name in most_advanced_first({name: History.of(node.server) for name, node in nodes.items()})
+        )
 
     @property
     def standbys(self) -> tuple[Reachable, ...]:
@@ -279,22 +281,22 @@ def history_includes(at: Lsn, timeline: int, current: int, end: Lsn, forks: Iter
     return at <= ends.get(timeline, at)
 
 
-def refusal(node: Unreachable) -> str:
+def refusal_message(node: Unreachable) -> str:
     """Return the message for a running server that refuses haop's connections."""
     if node.kind is NoAnswer.BLOCKED:
-        return blockage([node])
+        return blocked_ports_message([node])
     role = " as primary" if node.has_primary_data else ""
     return f"{node.name} is running{role}, but refuses haop's connections: {node.reason}"
 
 
-def blockage(nodes: Sequence[Unreachable]) -> str:
+def blocked_ports_message(nodes: Sequence[Unreachable]) -> str:
     """Return the message for running servers whose published ports haop cannot reach."""
     names, ports = " and ".join(node.name for node in nodes), ", ".join(str(node.endpoint) for node in nodes)
     verb = "it is" if len(nodes) == 1 else "they are"
     return f"haop cannot see {names}: {verb} running, but not reachable at {ports}"
 
 
-def remedy(node: Unreachable) -> str:
+def refusal_hint(node: Unreachable) -> str:
     """Return the hint for a server that refuses haop's connections; a failover never helps."""
     if node.kind is NoAnswer.BLOCKED and node.service.state is State.UNKNOWN:
         return "start Docker, which serves these ports: sudo systemctl start docker"
@@ -318,11 +320,11 @@ def remedy(node: Unreachable) -> str:
 def no_primary_error(status: ClusterStatus, message: str, hint: str) -> HaopError:
     """Return the error of a command that needs one primary: a primary that refuses haop's connections is not absent."""
     if refusing := status.refusing_primary:
-        return Degraded(refusal(refusing), hint=remedy(refusing))
+        return Degraded(refusal_message(refusing), hint=refusal_hint(refusing))
     return NoPrimary(message, hint=hint)
 
 
-def put_back_error(node: str) -> Refused:
+def replaced_data_error(node: str) -> Refused:
     """Return the refusal for a node whose data directory the owner has replaced.
 
     Neither the files that an owner has put into a node's volume nor the cluster's data are overruled.

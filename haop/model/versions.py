@@ -140,12 +140,12 @@ class UnknownFormat(Refused):
         )
 
 
-def nearest(major: int) -> Version:
+def nearest_version(major: int) -> Version:
     """Return the properties of the supported major version that is nearest to `major`.
 
     This is for a server that need not be haop's, such as one to adopt. Never take a binary format from it.
 
-    >>> [nearest(major).major for major in (12, 17)]
+    >>> [nearest_version(major).major for major in (12, 17)]
     [15, 17]
     """
     return VERSIONS[min(max(major, POSTGRES_VERSIONS[0]), POSTGRES_VERSIONS[-1])]

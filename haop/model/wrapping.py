@@ -37,7 +37,7 @@ class Piece(NamedTuple):
 
 
 def wrap(text: str, width: int, *, hang: int = 2) -> str:
-    """Break the lines that are wider than `width`; see `pieces`. Colour codes take no room.
+    """Break the lines that are wider than `width`; see `split_into_rows`. Colour codes take no room.
 
     >>> print(wrap("hint:  to see why it has failed: haop logs --node db1; then repeat it", 40))
     hint:  to see why it has failed:
@@ -47,33 +47,33 @@ def wrap(text: str, width: int, *, hang: int = 2) -> str:
     return "\n".join(line if _is_short(line, width) else _wrap_line(line, width, hang) for line in text.split("\n"))
 
 
-def pieces(line: str, width: int, *, hang: int = 2) -> list[Piece]:
+def split_into_rows(line: str, width: int, *, hang: int = 2) -> list[Piece]:
     """Split one line into the rows of a screen of this width.
 
     A word or a command that is wider than the screen has a row of its own, and stays whole.
 
     Further rows begin below the text that follows a label or a column; without one, `hang` columns further in.
     """
-    if columns(line) <= width or not (spans := [*unbreakable(line)]):
+    if display_width(line) <= width or not (spans := [*unbreakable_spans(line)]):
         return [Piece(0, 0, len(line))]
     margin = _margin(line, width, hang)
     rows: list[Piece] = []
     for start, end in spans:
-        if rows and rows[-1].indent + columns(line[rows[-1].start : end]) <= width:
+        if rows and rows[-1].indent + display_width(line[rows[-1].start : end]) <= width:
             rows[-1] = rows[-1]._replace(end=end)
             continue
-        indent, room = margin if rows else start, width - columns(line[start:end])
+        indent, room = margin if rows else start, width - display_width(line[start:end])
         if indent > room:
             indent = min(indent, 2, room if room >= 0 else 2)
         rows.append(Piece(indent, start, end))
     return rows
 
 
-def unbreakable(line: str) -> Iterator[tuple[int, int]]:
+def unbreakable_spans(line: str) -> Iterator[tuple[int, int]]:
     """Yield the start and end of each word, command, connection string, `key = value`, and number with its unit.
 
     >>> line = "wait 5 s, or run haop psql -c 'TABLE a, b' there"
-    >>> [line[start:end] for start, end in unbreakable(line)]
+    >>> [line[start:end] for start, end in unbreakable_spans(line)]
     ['wait', '5 s,', 'or', 'run', "haop psql -c 'TABLE a, b'", 'there']
     """
     start = end = kept_until = 0
@@ -96,10 +96,10 @@ def unbreakable(line: str) -> Iterator[tuple[int, int]]:
     yield from [(start, end)] if previous else []
 
 
-def columns(text: str) -> int:
+def display_width(text: str) -> int:
     """Return the width of a text on the screen.
 
-    >>> columns("niño"), columns("注文")
+    >>> display_width("niño"), display_width("注文")
     (4, 4)
     """
     if text.isascii():
@@ -149,10 +149,10 @@ def _wrap_line(line: str, width: int, hang: int) -> str:
     hidden = {index for code in _INVISIBLE.finditer(line) for index in range(*code.span())}
     visible = [index for index in range(len(line)) if index not in hidden]
     plain = _INVISIBLE.sub("", line)
-    if columns(plain) <= width:
+    if display_width(plain) <= width:
         return line
     rows, done = [], 0
-    for indent, start, end in pieces(plain, width, hang=hang):
+    for indent, start, end in split_into_rows(plain, width, hang=hang):
         codes = "".join(_INVISIBLE.findall(line, done, visible[start]))  # those among the spaces that are dropped
         done = visible[end - 1] + 1
         rows.append(codes + " " * indent + line[visible[start] : done])

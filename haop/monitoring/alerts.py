@@ -74,7 +74,7 @@ class Alert:
 @cache
 def _selectors(name: str) -> tuple[Selector, ...]:
     codes: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for entry in catalogue.of_status().values():
+    for entry in catalogue.status_entries().values():
         for rule in entry.alerts:
             if rule.name == name:
                 codes[rule.node, rule.severity].append(entry.code)
@@ -84,7 +84,7 @@ def _selectors(name: str) -> tuple[Selector, ...]:
 @cache
 def _accepted() -> str:
     """The warnings without an alert, as a regular expression: an operator has chosen them, or they are planned work."""
-    entries = catalogue.of_status().values()
+    entries = catalogue.status_entries().values()
     return "|".join(each.code for each in entries if not each.alerts and [*each.severities] != [Severity.INFO])
 
 

@@ -80,7 +80,7 @@ def send_test(cluster: Cluster) -> Mapping[str, bool]:
         DeadlineExceeded: the notifier has not noticed the event.
     """
     event = cluster.project.record(messages.TEST_ACTION, "done", at=SYSTEM_CLOCK.now(), detail=_test_detail())
-    audit.share(cluster.project)
+    audit.copy_to_etcd(cluster.project)
     try:
         sent = wait_until(
             lambda: deliveries(cluster).get(messages.event_id(event)),

@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
 from haop.guard.config import image, time_scale
-from haop.model.authentication import ADMIN_KEY, EXPORTER, admin_of, derived_password
+from haop.model.authentication import ADMIN_KEY, EXPORTER, admin_credentials, derived_password
 from haop.model.config import reading
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.sidecar import Sidecar, SidecarContext
@@ -90,13 +90,13 @@ class Notify(Sidecar):
     def _private_files(self, context: SidecarContext) -> dict[str, str]:
         files = {"addresses": context.secrets.get(NOTIFY_URLS, "")}
         if self.exporter:
-            password = derived_password(admin_of(context.secrets)[1], EXPORTER)
+            password = derived_password(admin_credentials(context.secrets)[1], EXPORTER)
             files |= {"exporter": password, "ca.crt": context.authority}
         if not context.own_network:  # there is no guard: the container observes the cluster itself
             files |= {name: (context.tls / name).read_text(encoding="utf-8") for name in CLIENT_FILES}
             files |= {
                 "heartbeat": context.secrets.get(HEARTBEAT, ""),
-                "haop.toml": reading.plain(context.text_of("haop.toml")),
+                "haop.toml": reading.normalise_text(context.text_of("haop.toml")),
                 "env.json": json.dumps({key: context.secrets[key] for key in _KEYS}),
                 "admin": context.secrets.get(ADMIN_KEY, ""),
                 "name": f"{self.name} {self.host or ''}",

@@ -49,7 +49,7 @@ class Election:
         self._was_sender = is_sender
         return is_sender
 
-    def news(self) -> str | None:
+    def changed_state(self) -> str | None:
         """The shared state, if another notifier has written it since this one last saw it."""
         if self._is_alone():
             return None

@@ -58,22 +58,22 @@ NOTHING = Expected()
 _HAND_OVER = Expected(outage=True, rebuilding=True)
 
 
-def of(project: Project) -> Expected:
+def of_planned_work(project: Project) -> Expected:
     """Return the kinds of findings that planned work explains at this moment.
 
     A `haop promote` that has changed no role yet may be waiting at its question.
     """
     if not (project.spec.has_link and (stage := pairing.stage_of(project.records))):
         return NOTHING
-    contact = pairing.contact(project.records)
+    contact = pairing.read_contact(project.records)
     theirs = contact.theirs if contact and not contact.is_silent else None
     if planned_work.running_command(project) == PROMOTE:
         if stage is Stage.SOURCE:
-            return Expected(outage=guard_hold.command(project) is not None, rebuilding=True)
+            return Expected(outage=guard_hold.holding_command(project) is not None, rebuilding=True)
         if stage is Stage.PROMOTING or (theirs and theirs.stage is Stage.YIELDED):
             return _HAND_OVER
     if stage in {Stage.YIELDED, Stage.FOLLOWER} and theirs and theirs.work == PROMOTE:
         return _HAND_OVER
     if stage.has_one_node != project.spec.follows:  # this guard is about to restart in the other role
         return _HAND_OVER
-    return Expected(outage=stage is Stage.SOURCE and planned_work.noted(project.records) in _RESTARTS)
+    return Expected(outage=stage is Stage.SOURCE and planned_work.read(project.records) in _RESTARTS)

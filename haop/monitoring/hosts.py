@@ -81,7 +81,7 @@ class ReportedRuntime(HostsRuntime):
 
     def __init__(self, project: Project) -> None:
         super().__init__(project, "")
-        self._guests = _ReportedAdoptedEndpoints(project, self._all_reports)
+        self._adopted_endpoints = _ReportedAdoptedEndpoints(project, self._all_reports)
         self._lock = threading.Lock()
         self._read_at = -_CACHED_SECONDS
         # For each host: its report, and when it changed. By this machine's clock, because the hosts' may differ.
@@ -225,7 +225,7 @@ class _HostsSampler(Sampler):
             self._silent, self._is_outdated = silent, True
         return replace(seen, silent_hosts=tuple(map(_silent_host, silent)))
 
-    def watch_guests(self) -> None:
+    def watch_adopted_services(self) -> None:
         """Mark the slow metrics as outdated whenever the state of an adopted service changes.
 
         A stop of the application's endpoint changes no role, and must not wait a minute for the next refresh.
@@ -323,5 +323,5 @@ def sampler(files: Path, root: Path) -> Sampler:
     start_supervised(sample_trends)
     made = _HostsSampler(cluster, runtime)
     if project.spec.application.hosts_endpoint:
-        start_supervised(made.watch_guests)
+        start_supervised(made.watch_adopted_services)
     return made

@@ -84,7 +84,7 @@ class Notifier:
         if not self._election:
             return True
         is_sender = self._election.is_sender(ask=ask)
-        if shared := self._election.news():
+        if shared := self._election.changed_state():
             with self._lock:
                 self._restore(shared)
                 self._failing.clear()

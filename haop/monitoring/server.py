@@ -27,7 +27,7 @@ def serve_port(port: int, page: Callable[[str], bytes]) -> None:
 
 def serve_socket(path: Path, page: Callable[[str], bytes]) -> None:
     """Serve both pages on a Unix socket."""
-    with files.opened(path.parent) as folder:
+    with files.open_folder(path.parent) as folder:
         short = Path(f"/proc/self/fd/{folder}/{path.name}")  # the path of a socket has at most 107 bytes
         short.unlink(missing_ok=True)
         with _SocketServer(str(short), _handler(page)) as server:  # type: ignore[arg-type] # this family has paths

@@ -34,7 +34,7 @@ from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
 from haop.postgres import examine, observe, stats
-from haop.postgres.connection import BoundedConnection, Unanswered, opened, statement_failure
+from haop.postgres.connection import BoundedConnection, Unanswered, open_session, statement_failure
 from haop.postgres.stats import ServerStats
 from haop.project import Event, guard_hold
 from haop.state.core import pairing
@@ -73,7 +73,9 @@ class _ServerConnection:
         """
         try:
             if not self._link:
-                self._link = opened(self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS)
+                self._link = open_session(
+                    self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS
+                )
                 observe.require_node(self._link, self._spec, self._name)
                 self._link.prepare_threshold = 1  # planning is most of the cost of these queries
             server = observe.server_state(self._link)
@@ -251,7 +253,7 @@ class Sampler:
                 self._slow = None  # for example because Docker does not answer
             is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
             project = self._cluster.project
-            contact = pairing.contact(project.records) if project.spec.has_link else None
+            contact = pairing.read_contact(project.records) if project.spec.has_link else None
             stage = pairing.stage_of(project.records) if project.spec.has_link else None
             planned = self._expected()
             self._expected_in_refresh |= planned
@@ -276,7 +278,7 @@ class Sampler:
             )
 
     def _expected(self) -> Expected:
-        found, now = expected.of(self._cluster.project), time.monotonic()
+        found, now = expected.of_planned_work(self._cluster.project), time.monotonic()
         began_at = self._work_began_at or now
         self._work_began_at = None if found == NOTHING else began_at
         return found.after(now - began_at)
@@ -327,7 +329,7 @@ class Sampler:
         Patroni's pause is known only from its finding.
         """
         if self._cluster.deployment.has_guard:
-            return guard_hold.paused(self._cluster.project) is not None
+            return guard_hold.current_pause(self._cluster.project) is not None
         return bool(self._slow and any(each.code == "guard-paused" for each in self._slow.assessment.findings))
 
     def _refresh_is_due(self, topology: Topology) -> bool:
@@ -402,7 +404,7 @@ class Sampler:
         servers, gaps = {}, []
         for node in observed.reachable:
             try:
-                servers[node.name] = examine.server(node.endpoint, login, spec.database)
+                servers[node.name] = examine.server_facts(node.endpoint, login, spec.database)
             except (HaopError, psycopg.Error) as error:
                 gaps.append(not_examined(f"the settings of {node.name}", one_line(str(error))))
         new = (

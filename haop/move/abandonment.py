@@ -47,7 +47,7 @@ def reinstate(old: Cluster, new: Cluster | None, progress: Progress, *, assume_f
     if new:
         with tolerated(f"the cluster in {new.project.root} was not fenced") if assume_fenced else nullcontext():
             checks.movable_engine(new).seal()
-        services.stop(new)
+        services.stop_sidecars(new)
         services.begin_offsite_lineage(new, old)
         moved.set_departure(new.project, Departure(str(old.project.root), departure.primary, departure.last))
     if moved.arrival(old.project):  # it has followed its successor since, and has some of its writes

@@ -53,7 +53,7 @@ def rehearse(old: Cluster, new: Cluster, progress: Progress) -> None:
         running.provide_service(new)
     if not ((override := override_record.override_of(old.project)) and new.project.spec.application.hosts_endpoint):
         return
-    planned = override_refresh.leading_to(new.project, override)
+    planned = override_refresh.pointing_at(new.project, override)
     HOSTS_OVERRIDE.write(new.project, planned)
     run = partial(trial_container.start, planned, private=old.project.dot_haop, variables=rehearsal.TO_STANDBY)
     rehearsal.run(new, Endpoint(override.service, override_text.port(override.text)), run, progress)

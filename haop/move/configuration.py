@@ -66,14 +66,14 @@ _FIRST_PORT, _PORT_STEP = 5432, 4  # of the nodes; a host may have several
 _LOWEST_PORT = 1024  # in a host's network, only root listens on lower ones
 
 
-def files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, str], dict[str, str]]:
+def project_files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, str], dict[str, str]]:
     """Return the new project's files by name, and the reason for each table that would be invalid there.
 
     Raises:
         Refused: the hosts cannot run the nodes.
     """
     spec = _specification(old.spec, folder, options)
-    rendered, invalid = rendering.project(spec, sizing.measure(spec, folder)), {}
+    rendered, invalid = rendering.project_files(spec, sizing.measure(spec, folder)), {}
     text = rendered[CONFIG]
     check_config(text)
     for table, values in _carried_tables(old, spec).items():
@@ -176,7 +176,7 @@ def _env_text(old: Project, new: str) -> str:
 
     An application's secrets are left out, because each host gets the file.
     """
-    source = reading.plain(old.text(ENV))
+    source = reading.normalise_text(old.text(ENV))
     known = env_file.values(source).keys() - {"CLUSTER_ID"}
     offsite = Offsite.keys if Offsite.name in old.spec.sidecars else ()
     keys = (*env_file.values(new), ADMIN_KEY, *offsite, NOTIFY_URLS, HEARTBEAT)

@@ -47,7 +47,7 @@ def require_same_architecture(old: Cluster, new: Cluster) -> None:
             raise Refused(f"{node.host} has the architecture {theirs}, but the data are of {ours}", hint=hint)
 
 
-def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
+def send_to_hosts(old: Cluster, new: Cluster, progress: Progress) -> None:
     """Send the image to the hosts that lack it, if it was built here or they cannot pull it."""
     spec, image = new.project.spec, node_image(new.project.spec)
     if not old.deployment.has_service_network:
@@ -65,7 +65,7 @@ def provide(old: Cluster, new: Cluster, progress: Progress) -> None:
                     registry.transfer(image, image if is_published else None, here, there, report)
 
 
-def keep_settings(old: Cluster, primary: str) -> None:
+def save_initial_settings(old: Cluster, primary: str) -> None:
     """Write the settings of the image and its init scripts to the file that Patroni's nodes read; clones copy it."""
     if old.deployment.has_service_network:
         old.runtime.containers(primary).execute(primary, "sh", "-euc", _KEEP_SETTINGS)

@@ -13,7 +13,7 @@ from haop.unreplicated import unlogged
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class MovePlan:
     """The steps and warnings of a move, and the differences between its two clusters."""
 
     source: Path
@@ -23,9 +23,9 @@ class Plan:
     steps: tuple[str, ...] = ()
 
 
-def of_move(old: Cluster, new: Cluster, folder: Path, reasons: Mapping[str, str]) -> Plan:
+def plan_move(old: Cluster, new: Cluster, folder: Path, reasons: Mapping[str, str]) -> MovePlan:
     """Return the plan of a move. `folder` is the new project folder, of which a dry run may have only a draft."""
-    return Plan(
+    return MovePlan(
         source=old.project.root,
         target=folder,
         differences=_differences(old, new, reasons),
@@ -34,16 +34,16 @@ def of_move(old: Cluster, new: Cluster, folder: Path, reasons: Mapping[str, str]
     )
 
 
-def of_abandonment(cluster: Cluster, successor: Cluster | None) -> Plan:
+def plan_abandonment(cluster: Cluster, successor: Cluster | None) -> MovePlan:
     """Return the plan of `haop move --back --accept-loss`. The successor is None if its folder is gone."""
     name, root = cluster.project.spec.name, cluster.project.root
     start = f"start {name} again, without what was written since it moved"
     if not successor:
         departure = moved.departure(cluster.project)
         assert departure
-        return Plan(source=Path(departure.to), target=root, steps=(start,))
+        return MovePlan(source=Path(departure.to), target=root, steps=(start,))
     steps = (f"fence {successor.project.spec.name}", start)
-    return Plan(
+    return MovePlan(
         source=successor.project.root, target=root, differences=_differences(successor, cluster, {}), steps=steps
     )
 

@@ -107,7 +107,7 @@ class _Move:
         require_target(new, endpoint)
         if self._stage() is Stage.COPYING:
             _stop_edited_clone(new, self._progress)
-        image.keep_settings(old, primary)
+        image.save_initial_settings(old, primary)
         return primary, endpoint
 
     def _record_copying(self, source: Endpoint) -> None:
@@ -149,7 +149,7 @@ class _Move:
     def _stop_writes(self) -> Lsn:
         """Lead the clients to the new cluster, stop the old one, and return its last record once that has arrived."""
         try:
-            database_service.lead_to(self._new, self._progress)
+            database_service.point_at_cluster(self._new, self._progress)
             network.take_over(self._old, self._new, self._progress)
             last = checks.movable_engine(self._old).retire(self._progress)
             checks.movable_engine(self._new).await_final_record(last)
@@ -180,7 +180,7 @@ class _Move:
 
     def _start_new_cluster(self) -> status.Assessment:
         """Stop the old cluster's remaining services, and start all of the new one as `haop up` does."""
-        services.stop(self._old)
+        services.stop_sidecars(self._old)
         replacement.begin(self._new.project, "move")
         moved.set_departure(self._new.project, None)
         moved.set_arrival(self._new.project, None)

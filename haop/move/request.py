@@ -12,7 +12,7 @@ from haop.cluster import Cluster, command_lock
 from haop.errors import Refused
 from haop.model.hint import only_up
 from haop.move import abandonment, checks, plan, procedure, services, successor
-from haop.move.plan import Plan
+from haop.move.plan import MovePlan
 from haop.move.stage import Stage, stage_of
 from haop.operations.init import InitOptions
 from haop.operations.status import Assessment
@@ -20,7 +20,7 @@ from haop.project import moved
 from haop.system.dialogue import Operator, on_interrupt
 
 
-class Arrived(NamedTuple):
+class ServingCluster(NamedTuple):
     """The cluster that takes the writes after a move, and its status."""
 
     cluster: Cluster
@@ -29,14 +29,14 @@ class Arrived(NamedTuple):
     accepted: Sequence[str] = ()  # those to which the operator has agreed
 
 
-class Outcome(NamedTuple):
+class MoveOutcome(NamedTuple):
     """The plan of a move, and its result unless it was a dry run."""
 
-    plan: Plan
-    arrived: Arrived | None = None  # None after a dry run
+    plan: MovePlan
+    arrived: ServingCluster | None = None  # None after a dry run
 
 
-def source(folder: Path, to: Path | None, *, back: bool) -> Path:
+def source_folder(folder: Path, to: Path | None, *, back: bool) -> Path:
     """Return the folder in which `haop move` opens its cluster.
 
     An application's folder stands for the new cluster once its service leads there, but a repeated move or a move back
@@ -56,7 +56,7 @@ def source(folder: Path, to: Path | None, *, back: bool) -> Path:
     return chosen
 
 
-def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Outcome:
+def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> MoveOutcome:
     """Move to the project in `to`; without one, back to this cluster. The caller holds this cluster's lock."""
     where = f"to {to}" if to else f"back to {cluster.project.root}"
     confirm = partial(_confirm, f"Stop writes, and move {where}?", operator)
@@ -72,7 +72,9 @@ def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[s
     return _move(cluster, Cluster.of(new.project), cluster, confirm, operator, reasons=new.reasons)
 
 
-def dry_run(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> Outcome:
+def dry_run(
+    cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator
+) -> MoveOutcome:
     """Run the checks of a move, and show and return its plan. Changes nothing, and asks nothing."""
     if not to:
         with _locked(old := _counterpart(cluster)):
@@ -84,26 +86,26 @@ def dry_run(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequenc
             return _check_and_plan(cluster, new, to.resolve(), operator, reasons=draft.reasons)
 
 
-def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool) -> Outcome:
+def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool) -> MoveOutcome:
     """Start this cluster again, without the writes of its successor."""
     departure = moved.departure(cluster.project)
     other = _counterpart(cluster) if departure is None or Path(departure.to).exists() else None
     question = "Start this cluster again, without what was written since it moved?"
     with _locked(other) if other else nullcontext():
-        planned = plan.of_abandonment(cluster, other)
+        planned = plan.plan_abandonment(cluster, other)
         problem = abandonment.unfenceable_reason(other) if other else f"{planned.source} is gone"
         danger = f"{problem}. If the other cluster runs, or ever starts again, two accept writes."
         if problem and is_dry_run:
             planned = replace(planned, warnings=(f"{danger} The move needs your answer in a terminal.",))
         _show_plan(planned, operator)
         if is_dry_run:
-            return Outcome(planned)
+            return MoveOutcome(planned)
         if problem:
             operator.confirm_in_person(f"{danger} {question}")
         else:
             operator.confirm(question)
         assessment = abandonment.reinstate(cluster, other, operator, assume_fenced=bool(problem))
-    return Outcome(planned, Arrived(cluster, assessment, accepted=("commits-lost",)))
+    return MoveOutcome(planned, ServingCluster(cluster, assessment, accepted=("commits-lost",)))
 
 
 def _move(
@@ -114,31 +116,33 @@ def _move(
     operator: Operator,
     *,
     reasons: Mapping[str, str],
-) -> Outcome:
+) -> MoveOutcome:
     """Run the move; the command already holds the lock of the cluster `locked`."""
-    _show_plan(planned := plan.of_move(old, new, new.project.root, reasons), operator)
+    _show_plan(planned := plan.plan_move(old, new, new.project.root, reasons), operator)
     with (
         on_interrupt(operator.caution, lambda: procedure.interruption_message(old, new)),
         _locked(new if locked is old else old),
     ):
         assessment = procedure.move(old, new, operator, confirm)
-    for name in services.dropped(old.project.spec, new.project.spec):
+    for name in services.lost_protection(old.project.spec, new.project.spec):
         operator.warn(f"{new.project.root} has no {name}", f"add the table that {old.project.root} has, then: haop up")
-    return Outcome(planned, Arrived(new, assessment, services.NEW_REPOSITORY_FINDINGS if locked is old else ()))
+    return MoveOutcome(
+        planned, ServingCluster(new, assessment, services.NEW_REPOSITORY_FINDINGS if locked is old else ())
+    )
 
 
 def _check_and_plan(
     old: Cluster, new: Cluster, folder: Path, operator: Operator, *, reasons: Mapping[str, str]
-) -> Outcome:
+) -> MoveOutcome:
     checks.require_possible(old, new)
     if stage_of(old.project, new.project) is Stage.NOT_BEGUN:  # later the standbys would use the tunnel
         with new.runtime.reverse_tunnel(old.runtime.endpoint(checks.primary_of(old))):
             pass
-    _show_plan(planned := plan.of_move(old, new, folder, reasons), operator)
-    return Outcome(planned)
+    _show_plan(planned := plan.plan_move(old, new, folder, reasons), operator)
+    return MoveOutcome(planned)
 
 
-def _show_plan(planned: Plan, operator: Operator) -> None:
+def _show_plan(planned: MovePlan, operator: Operator) -> None:
     if planned.differences:
         operator.announce(f"{planned.target} differs from {planned.source}:")
         operator.tell(planned.differences)

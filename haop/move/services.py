@@ -27,7 +27,7 @@ NEW_REPOSITORY_FINDINGS = ("backup-none", "backup-disk")
 _STAYING = {"redis", "web"}
 
 
-def prepare(new: Cluster, progress: Progress) -> dict[str, str]:
+def prepare_sidecars(new: Cluster, progress: Progress) -> dict[str, str]:
     """Get the sidecars' images, and create the folder of the backups. Returns the tables that failed, with the reasons.
 
     Raises:
@@ -77,7 +77,7 @@ def occupied_repository(new: Cluster) -> str | None:
     return None
 
 
-def dropped(old: ClusterSpec, new: ClusterSpec) -> list[str]:
+def lost_protection(old: ClusterSpec, new: ClusterSpec) -> list[str]:
     """Return which of backups, offsite backups and alerts only the old cluster has."""
     before, after = (
         {
@@ -136,12 +136,12 @@ def begin_offsite_lineage(old: Cluster, new: Cluster) -> None:
         post_restore.begin_offsite_lineage(new)
 
 
-def left_behind(project: Project) -> list[str]:
+def remaining_services(project: Project) -> list[str]:
     """Return the services that keep running in the project of a cluster that has moved."""
     return sorted(_STAYING & project.spec.sidecars.keys()) if moved.departure(project) else []
 
 
-def stop(cluster: Cluster) -> None:
+def stop_sidecars(cluster: Cluster) -> None:
     """Stop the cluster's sidecars and tunnels, to free the offsite store and the ports for the other cluster.
 
     Redis and the application keep running.

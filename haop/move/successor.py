@@ -44,7 +44,7 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
         Refused: the folder cannot be used, or the old cluster has no TLS.
     """
     if not (old.project.authority / "ca.key").exists() and old.runtime.tls:
-        applied.restore(old.project.root, old.runtime.applied_files(), only=applied.TLS)
+        applied.restore_missing_files(old.project.root, old.runtime.applied_files(), only=applied.TLS)
     new = _load_or_write(old, folder, options, written_to=folder)
     state_file.make_folder(tls := new.project.tls)
     for name in _CA_FILES:
@@ -77,13 +77,13 @@ def _load_or_write(old: Cluster, folder: Path, options: InitOptions, *, written_
         _require_successor(project, old, options)
         if options.hosts:
             with suppress(Refused):  # these options need not work without the operator's edits
-                files, invalid = configuration.files(old.project, folder, options)
+                files, invalid = configuration.project_files(old.project, folder, options)
     elif options.hosts:
         declared.check(old)
         primary_of(old)
         old.runtime.check_image()
         image.require_usable(old)
-        files, invalid = configuration.files(old.project, folder, options)
+        files, invalid = configuration.project_files(old.project, folder, options)
         if old.deployment.has_service_network:  # this machine may be one of the hosts
             _require_free_name(tomllib.loads(files[CONFIG])["cluster"]["name"])
         _require_writable(folder)
@@ -103,8 +103,8 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
     if moved.departure(old.project):  # writes have stopped already
         return new
     cluster, path = Cluster.of(new.project), new.project.root / CONFIG
-    image.provide(old, cluster, progress)
-    failed = services.prepare(cluster, progress)
+    image.send_to_hosts(old, cluster, progress)
+    failed = services.prepare_sidecars(cluster, progress)
     if not new.is_pristine or (ENDPOINT in failed and not cluster.project.spec.require_tls):
         for table, reason in failed.items():
             hint = f"correct that, or remove [{table}] from {path}; then repeat the command"
@@ -122,7 +122,7 @@ def prepare(old: Cluster, new: Successor, progress: Progress) -> Successor:
 
 def _save_config_edit(project: Project, change: Callable[[str], str]) -> Project:
     """Write a change to `haop.toml` at once, so that the operator can read it before the move; return the project."""
-    project = loading.edited(project, Edit(CONFIG, change))
+    project = loading.with_edits(project, Edit(CONFIG, change))
     config_file.save_edits(project)
     return project
 

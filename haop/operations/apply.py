@@ -52,7 +52,7 @@ def apply(
 def record_applied(cluster: Cluster) -> None:
     """Record that a primary runs with the applied configuration, and share that configuration with other operators."""
     with tolerated("the applied configuration was not recorded", ConnectionFailed, OSError):
-        data_version.remember(cluster.project)
+        data_version.write(cluster.project)
         cluster.runtime.share_configuration()
 
 

@@ -14,7 +14,7 @@ from haop.engines.nodes import observe_after_stall
 from haop.errors import BadConfiguration, ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.config.databases import DatabaseSpec
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus, no_primary_error
@@ -96,7 +96,7 @@ def _set_passwords(cluster: Cluster, session: BoundedConnection) -> None:
     This precedes every other refusal: a staging cluster must not keep the passwords of production.
     """
     powerful, passwords = declared.roles(session), cluster.accounts.passwords(cluster.project.spec.roles)
-    passwords = retired_passwords.others(cluster.project, passwords)
+    passwords = retired_passwords.without_retired(cluster.project, passwords)
     ordinary = {role: password for role, password in passwords.items() if not powerful.get(role)}
     if changed := roles.ensure_passwords(session, ordinary):
         record(cluster.project, "change passwords", ", ".join(changed))
@@ -113,7 +113,7 @@ def _require_owners(spec: ClusterSpec, session: BoundedConnection) -> None:
 
     A new owner could lock out the clients of the former one.
     """
-    owners = declared.owners(session)
+    owners = declared.database_owners(session)
     for database in spec.databases:
         if (owner := owners.get(database.name, database.owner)) != database.owner:
             raise Refused(
@@ -128,13 +128,13 @@ def _require_owners(spec: ClusterSpec, session: BoundedConnection) -> None:
 
 def _require_extensions(spec: ClusterSpec, session: BoundedConnection) -> None:
     wanted = dict.fromkeys(name for database in spec.all_databases for name in database.extensions)
-    available, loaded = declared.available_extensions(session), _libraries(declared.preloaded(session))
+    available, loaded = declared.available_extensions(session), _libraries(declared.preloaded_libraries(session))
     if name := next((name for name in wanted if name not in available), None):
         where, remedy = f"PostgreSQL {spec.postgres} on this machine", "install its package"
         if spec.deployment.in_containers:
             where, remedy = f"the image {node_image(spec)}", "set image under [compose] to one that has it"
         raise Refused(
-            f"{where} has no extension '{name}'{nearest(name, available)}",
+            f"{where} has no extension '{name}'{did_you_mean(name, available)}",
             hint=Hint(f"correct the name in {CONFIG}, or {remedy}; then: haop up --yes", "up"),
         )
     if lacking := [name for name in wanted if name in _PRELOADED and name not in loaded]:
@@ -188,7 +188,7 @@ def _await_replay(cluster: Cluster, primary: Endpoint, observed: ClusterStatus) 
 
     def has_replayed(standby: Endpoint) -> bool:
         with connected(standby, cluster.accounts.admin) as session:
-            return replication.replayed(session, token)
+            return replication.has_replayed(session, token)
 
     standbys = [node.endpoint for node in observed.replaying if observed.streams(node.name)]
     with suppress(ConnectionFailed, DeadlineExceeded):

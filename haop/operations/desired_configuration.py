@@ -81,7 +81,7 @@ def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
     """
     if not opened.is_applied:
         return DesiredConfiguration(opened, {})
-    if identity.is_peer(opened.records, identity.id_in(opened.root)):
+    if identity.is_peer(opened.records, identity.read_cluster_id(opened.root)):
         message = f"{CONFIG} and {ENV} are those of the other machine; this cluster keeps its own"
         return DesiredConfiguration(opened, {}, (_overruled(message, _REWRITE.format("both")),))
     facts = [*_adopted_service_facts(opened)]  # first: other keys are not valid without it
@@ -90,10 +90,12 @@ def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
     facts += [*_identity_facts(opened, written), *_pairing_facts(opened, written), *_volume_facts(opened, written)]
     if has_data:
         facts += _version_facts(opened, written)
-    project = replace(loading.edited(written, *(fact.edit for fact in facts)), edits=())  # the folder stays the user's
+    project = replace(
+        loading.with_edits(written, *(fact.edit for fact in facts)), edits=()
+    )  # the folder stays the user's
     project.secrets(exposed=True)
     overruled = tuple(_overruled(fact.message, fact.hint) for fact in facts)
-    return DesiredConfiguration(project, differences.unapplied(opened, project), overruled)
+    return DesiredConfiguration(project, differences.unapplied_changes(opened, project), overruled)
 
 
 def problem(opened: Project) -> Refused | None:
@@ -252,7 +254,7 @@ def _volume_exists(volume: str) -> bool:
 
 def _reset_to_applied(opened: Project, *names: str) -> Edit:
     """Return the edit that gives these tables, or keys of tables, their applied values."""
-    applied = reading.parse(reading.plain(opened.config))
+    applied = reading.parse(reading.normalise_text(opened.config))
 
     def change(document: dict[str, Any]) -> None:
         for name in names:

@@ -50,7 +50,7 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
     else:
         external_files.require_own_data(spec, cluster.engine.observe(), nodes)
     order = stop_order(cluster, nodes, orphans)
-    pause = guard_hold.paused(cluster.project)
+    pause = guard_hold.current_pause(cluster.project)
     if (stop_features(cluster) or order) and not (pause and pause.why == PAUSE_REPLACING):
         guard_hold.pause(cluster.project, None, PAUSE_DOWN)  # for a guard that systemd starts at boot
     if not order and not volumes:

@@ -44,7 +44,7 @@ def cnpg(cluster: Cluster, *, physical: bool) -> str:
     given = dict(spec.parameters)
     libraries = given.pop(_LIBRARIES, "").split(",")
     fixed = sorted(filter(_FIXED.match, given))
-    return rendering.manifest(
+    return rendering.cnpg_manifest(
         {
             "name": spec.name,
             "postgres": spec.postgres,

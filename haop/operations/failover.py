@@ -7,7 +7,7 @@ from haop.cluster.feature import features
 from haop.engines import blindness
 from haop.engines.base import EventCallback, Promotion
 from haop.errors import HaopError, Refused
-from haop.model.status import refusal, remedy
+from haop.model.status import refusal_hint, refusal_message
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
@@ -30,7 +30,9 @@ def plan(cluster: Cluster, to: str | None, *, accept_loss: bool = False) -> Prom
     if cluster.deployment.has_service_network:
         status = blindness.observe(cluster.engine.observe, cluster.runtime, cluster.engine.role_on_disk)
         if working := status.refusing_primary:
-            raise Refused(f"{refusal(working)}; a failover only replaces a failed primary", hint=remedy(working))
+            raise Refused(
+                f"{refusal_message(working)}; a failover only replaces a failed primary", hint=refusal_hint(working)
+            )
     return cluster.engine.failover(to, accept_loss=accept_loss).plan
 
 

@@ -96,7 +96,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     wanted = options.runtime or fixed
     chosen = None if wanted else _choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
-    files = with_protection(rendering.project(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
+    files = with_protection(rendering.project_files(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
     with _new_project(folder, files, Protection() if spec.hosts else options.protection) as project:
         detail = f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes"
         project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=detail)
@@ -144,7 +144,7 @@ def require_room(folder: Path, files: Mapping[str, str]) -> None:
     if taken := [name for name in (*files, "stack") if (folder / name).exists() and name != ".gitignore"]:
         hint = "move it away, or choose another folder; haop does not overwrite it"
         raise Refused(f"{folder} already has a {taken[0]}, but no {CONFIG}", hint=hint)
-    location.require_trusted_place(folder)
+    location.require_trusted_destination(folder)
 
 
 @contextmanager
@@ -173,7 +173,7 @@ def _new_project(folder: Path, files: dict[str, str], protection: Protection) ->
 def _write_folder(folder: Path, files: dict[str, str]) -> None:
     try:
         state_file.make_folder(folder, mode=0o775)
-        identity.release(folder)
+        identity.forget_project_folder(folder)
         _write_new(folder, files)
     except OSError as error:
         raise Refused(f"cannot write to {folder}: {error.strerror}", hint="choose a folder that is yours") from error
@@ -287,7 +287,7 @@ def _nodes(options: InitOptions, hosts: HostsSpec) -> tuple[NodeSpec, ...]:
 
 def _sidecars(runtime: str, endpoint: ProxySpec | None) -> dict[str, Sidecar]:
     sidecars = (
-        kind.of_new_cluster(lambda port: free_ports(1, port), endpoint)
+        kind.default_for_new_cluster(lambda port: free_ports(1, port), endpoint)
         for kind in sidecar_kinds()
         if runtime in kind.runtimes
     )

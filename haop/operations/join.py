@@ -11,7 +11,7 @@ from haop.cluster.feature import features
 from haop.engines import primary_setup
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.operations import desired_configuration, render
 from haop.operations.init import name_from
@@ -80,7 +80,7 @@ def join(folder: Path, name: str | None = None) -> Joined:
             _provide_service(Cluster.of(found), folder)
         return joined
     if found and not found.spec.deployment.in_containers:
-        return complete(found.root, applied.of_folder(found.applied), found.spec.name)
+        return complete(found.root, applied.read_folder(found.applied), found.spec.name)
     name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
     return complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
@@ -98,7 +98,7 @@ def restore_over_hosts(root: Path, name: str | None = None) -> Joined:
     """
     written: tuple[str, ...] = ()
     if not (root / CONFIG).exists():
-        location.require_trusted_place(root)
+        location.require_trusted_destination(root)
         is_known = location.is_project(root)
         config = (
             load(root).config.encode() if is_known else adopted_endpoints.stored_configuration(name or name_from(root))
@@ -151,7 +151,9 @@ def _choose(name: str | None, folder: Path) -> str:
         hint = "over several hosts, run it in a copy of the project's folder; to create a project: haop init shop"
         raise Refused(f"no {CONFIG} in {folder} or its parent folders, and Docker has no cluster of haop", hint=hint)
     if name and name not in clusters:
-        raise Refused(f"there is no cluster {name}{nearest(name, clusters)}", hint=f"clusters: {', '.join(clusters)}")
+        raise Refused(
+            f"there is no cluster {name}{did_you_mean(name, clusters)}", hint=f"clusters: {', '.join(clusters)}"
+        )
     if chosen := name or (clusters[0] if len(clusters) == 1 else folder.name if folder.name in clusters else None):
         return chosen
     raise Refused(f"this machine has several clusters: {', '.join(clusters)}", hint="choose one: haop join --name NAME")
@@ -168,18 +170,18 @@ def complete(root: Path, files: applied.Files, name: str) -> Joined:
         raise Refused(
             f"{root / ENV} lacks the CLUSTER_ID of {name}", hint="to get the cluster's own file, move it away"
         )
-    location.require_trusted_place(root)
+    location.require_trusted_destination(root)
     with suppress(OSError):  # Docker creates an empty folder of root's for a mount that is missing
         if not os.access(root, os.W_OK):
             root.rmdir()
-    written = applied.restore(root, files)
+    written = applied.restore_missing_files(root, files)
     if (project := load_folder(root)).records == project.dot_haop:
         from haop.runtimes.compose import state_volume  # noqa: PLC0415 - imports Docker's library, which is slow
 
         state_volume.refill(project)
     if project.is_state_directory_foreign:
         applied_volume.take_over(project, node_image(project.spec))
-    migration.run(project)
+    migration.migrate_if_needed(project)
     cluster = Cluster.of(desired_configuration.read(load(root)).project)
     render.refresh(cluster)
     record(cluster.project, "join", f"wrote {render.summary(written)}" if written else "no file was missing")

@@ -9,7 +9,7 @@ from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.config.hosts import TUNNEL, WATCHER
 from haop.model.config.spec import ClusterSpec
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.service import LogLine
 from haop.postgres.log import LEVELS
 from haop.project import Event, Project, audit, guard_exit
@@ -120,7 +120,7 @@ def _log_names(cluster: Cluster, asked: Sequence[str]) -> list[str]:
         if name not in known:
             services = f"; services: {', '.join(others)}" if others else ""
             hint = f"nodes: {', '.join(nodes)}{services}; for the actions of the guard: haop events"
-            raise Refused(f"there is no node '{name}'{nearest(name, known)}", hint=hint)
+            raise Refused(f"there is no node '{name}'{did_you_mean(name, known)}", hint=hint)
     return [*dict.fromkeys(asked)] or known
 
 

@@ -15,7 +15,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.model.status import blockage
+from haop.model.status import blocked_ports_message
 from haop.operations import desired_configuration, up_steps
 from haop.project import unfinished
 from haop.system.progress import Progress
@@ -128,7 +128,7 @@ def causes(cluster: Cluster) -> list[str]:
     """Return why clients have no database. Raises `HaopError` if haop cannot see that."""
     observed = blindness.observe(cluster.engine.observe, cluster.runtime, cluster.engine.role_on_disk)
     if observed.refusing_primary in observed.blocked:
-        raise HaopError(blockage(observed.blocked))
+        raise HaopError(blocked_ports_message(observed.blocked))
     if not observed.primaries:
         return [NO_PRIMARY]
     is_blocked = observed.primary and commits_wait(cluster.project.spec, observed.primary.server)

@@ -63,7 +63,7 @@ def store(cluster: Cluster, chosen: Placement) -> Cluster:
         PLACEMENT.write(project.records, chosen)
     if chosen == project.placement:
         return cluster
-    return Cluster.of(loading.evaluated(replace(project, placement=chosen)))
+    return Cluster.of(loading.with_rebuilt_spec(replace(project, placement=chosen)))
 
 
 def _best(cluster: Cluster, progress: Progress | None) -> Placement:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.project import Project
 from haop.project.audit import audited
 from haop.state.core.operations import SALVAGE
@@ -68,7 +68,7 @@ def select_folders(project: Project, names: Collection[str]) -> tuple[DiscardedW
     folders = {kept.name: kept for kept in list_folders(project)}
     for name in names:
         if name not in folders:
-            hint = "haop salvage list" + nearest(name, folders)
+            hint = "haop salvage list" + did_you_mean(name, folders)
             raise Refused(f"there is no {name} in {SALVAGE.in_project}", hint=hint)
     return tuple(folders[name] for name in dict.fromkeys(names))
 

@@ -138,9 +138,9 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         findings = tuple(missing_resources.explained(spec, status, findings, missing))
     findings = inhibition.apply(findings)
     with suppress(OSError):
-        findings = tuple(unfinished.with_hints_that_lead_out(cluster.project, findings))
+        findings = tuple(unfinished.with_usable_hints(cluster.project, findings))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
-    contact = pairing.contact(cluster.project.records) if spec.has_link else None
+    contact = pairing.read_contact(cluster.project.records) if spec.has_link else None
     return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
 
 

@@ -20,7 +20,7 @@ from haop.operations.apply import apply, record_applied
 from haop.operations.sidecar_restart import restart_sidecars
 from haop.project import claims, guard_hold, intent
 from haop.project.audit import AuditOutcome, audited
-from haop.project.placement import NotPlaced
+from haop.project.placement import PlacementFailed
 from haop.state.core import replacement
 from haop.state.core.replacement import Replacement, Task
 from haop.system.alongside import alongside
@@ -58,7 +58,7 @@ def run(cluster: Cluster, progress: Progress, options: Options) -> status.Assess
     try:
         with placement.restored_on_error(cluster.project):
             return _Up(placement.for_up(cluster, progress), progress, options).run()
-    except NotPlaced as error:
+    except PlacementFailed as error:
         return _Up(placement.store(cluster, error.instead), progress, options).run()
 
 

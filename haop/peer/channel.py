@@ -24,12 +24,12 @@ def own_certificate(records: Path) -> str:
     from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
 
     state_file.make_folder(folder := LINK_FOLDER.path(records), mode=0o700)
-    certificate = certificates.self_signed(folder, LINK_CERTIFICATE.path(records).stem)
+    certificate = certificates.ensure_self_signed(folder, LINK_CERTIFICATE.path(records).stem)
     mirror.copy_or_warn(folder)
     return certificate
 
 
-def tls(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLContext:
+def tls_context(records: Path, peer_certificate: str, *, is_server: bool) -> ssl.SSLContext:
     """Return a TLS context that presents this machine's certificate, and accepts only the peer's.
 
     The peer's certificate is no authority, so no other certificate passes.
@@ -69,20 +69,20 @@ def session(
     if not peer:
         raise ConnectionFailed("haop.toml has no peer under [follow]")
     try:
-        context = tls(records, paired.peer_certificate, is_server=False)
+        context = tls_context(records, paired.peer_certificate, is_server=False)
         with (
             socket.create_connection((peer.host, peer.port), CONNECT_SECONDS) as plain,
             context.wrap_socket(plain) as link,
         ):
             link.settimeout(seconds)
-            link.sendall(line(request))
+            link.sendall(encode_line(request))
             with link.makefile("rb") as answer:
-                yield link, parsed(answer.readline(LONGEST_LINE))
+                yield link, parse_answer(answer.readline(LONGEST_LINE))
     except OSError as error:
-        raise ConnectionFailed(f"{peer}: {reason(error)}") from error
+        raise ConnectionFailed(f"{peer}: {describe_error(error)}") from error
 
 
-def line(document: Mapping[str, Any]) -> bytes:
+def encode_line(document: Mapping[str, Any]) -> bytes:
     """Encode a message as a line of JSON."""
     return json.dumps(document).encode() + b"\n"
 
@@ -92,7 +92,7 @@ def refusal(error: HaopError) -> dict[str, Any]:
     return {"error": error.message, "hint": error.hint}
 
 
-def parsed(answer: bytes) -> Any:
+def parse_answer(answer: bytes) -> Any:
     """Decode an answer of the other machine.
 
     Raises `Refused` for a `refusal`, and `OSError` for a line that is cut short.
@@ -104,7 +104,7 @@ def parsed(answer: bytes) -> Any:
     return document
 
 
-def reason(error: OSError) -> str:
+def describe_error(error: OSError) -> str:
     """Describe a connection error for the operator."""
     if isinstance(error, TimeoutError):
         return "no answer in time"

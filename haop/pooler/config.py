@@ -6,11 +6,11 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
-from haop.model.authentication import POOLER, admin_of, derived_password
+from haop.model.authentication import POOLER, admin_credentials, derived_password
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import SpecError, Table
 from haop.model.service import Service
-from haop.system.files import built, shipped, sources
+from haop.system.files import built_image_tag, shipped, template_sources
 
 PORT = 6432
 READS = "_read"  # a database name's suffix that selects a standby; templates/pooler/routing.sh has it, too
@@ -65,7 +65,7 @@ class Pooler(Sidecar):
 
     def service(self, context: SidecarContext) -> Service:
         """Return the PgBouncer service, whose role may only look up the verifiers of other roles."""
-        password = derived_password(admin_of(context.secrets)[1], POOLER)
+        password = derived_password(admin_credentials(context.secrets)[1], POOLER)
         size = self.size or pool_size(context.max_connections, len(poolers(context.sidecars)))
         secrets = {"password": f"{password}\n", "size": f"{size}\n", "databases": "\n".join((*context.databases, ""))}
         if context.authority:
@@ -77,7 +77,7 @@ class Pooler(Sidecar):
         official = f"postgres:{context.postgres}"
         return Service(
             name=self.name,
-            image=built("haop-pgbouncer", dockerfile, base=context.image),
+            image=built_image_tag("haop-pgbouncer", dockerfile, base=context.image),
             build="./pgbouncer",
             arguments={"BASE": context.image},
             # The package sources of an old image may be gone, and the pooler needs only its psql.
@@ -99,7 +99,7 @@ class Pooler(Sidecar):
                 "HAOP_DATABASE": context.database,
                 "HAOP_CLIENTS": str(_CLIENTS),
                 # A changed script needs a restart: the service then counts as outdated, and `haop up` asks.
-                "HAOP_SCRIPT": built("pooler.sh", *sources("pooler/pooler.sh.j2")),
+                "HAOP_SCRIPT": built_image_tag("pooler.sh", *template_sources("pooler/pooler.sh.j2")),
             },
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             stop_signal="SIGINT",

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from haop.errors import BadConfiguration, Refused
 from haop.model import settings
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.postgres.connection import Login, Sessions
 from haop.postgres.roles import READER
@@ -71,7 +71,7 @@ class Accounts:
         """Raise `Refused` unless `haop.toml` has the role."""
         if role not in (known := (self._spec.owner, *self._spec.roles)):
             hint = Hint(f"declare it under [[roles]], then: haop up; declared: {', '.join(known)}", "up")
-            raise Refused(f"{CONFIG} has no role {role!r}{nearest(role, known)}", hint=hint)
+            raise Refused(f"{CONFIG} has no role {role!r}{did_you_mean(role, known)}", hint=hint)
 
     def passwords(self, roles: Collection[str]) -> dict[str, str]:
         """Return the passwords of declared roles.

@@ -63,13 +63,13 @@ def probe_startup(endpoint: Endpoint, user: str, database: str) -> StartupRespon
 def connection_failure(error: psycopg.Error, response: StartupResponse | None) -> Unanswered:
     """Classify a failed connection attempt by the driver's error and the server's first response."""
     if response is None:
-        return Unanswered(NoAnswer.REFUSED, reason(error))
-    return Unanswered(response.kind, reason(error, response.code), response.code)
+        return Unanswered(NoAnswer.REFUSED, error_summary(error))
+    return Unanswered(response.kind, error_summary(error, response.code), response.code)
 
 
 def statement_failure(error: psycopg.Error) -> Unanswered:
     """Classify the driver's error of a statement on an open connection."""
-    why, code = reason(error), error.sqlstate
+    why, code = error_summary(error), error.sqlstate
     if code is None:
         return Unanswered(NoAnswer.SILENT if "no answer within" in why else NoAnswer.LOST, why, had_session=True)
     return Unanswered(classify_sqlstate(code), why, code, had_session=True)
@@ -82,12 +82,13 @@ def classify_sqlstate(code: str | None) -> NoAnswer:
     return NoAnswer.LOST if code and code.startswith("57P") else NoAnswer.BROKEN
 
 
-def reason(error: psycopg.Error, code: str | None = None) -> str:
+def error_summary(error: psycopg.Error, code: str | None = None) -> str:
     r"""Return the driver's error in one line for an operator. Only for display: do not parse it.
 
-    >>> reason(psycopg.OperationalError("connection failed: connection refused\n\tIs the server running?"))
+    >>> error_summary(psycopg.OperationalError("connection failed: connection refused\n\tIs the server running?"))
     'connection refused'
-    >>> reason(psycopg.OperationalError("connection failed: FATAL:  lo siento, ya tenemos demasiados clientes"), FULL)
+    >>> error = psycopg.OperationalError("connection failed: FATAL:  lo siento, ya tenemos demasiados clientes")
+    >>> error_summary(error, FULL)
     'all connections are in use'
     """
     text, code = str(error).strip(), code or error.sqlstate
@@ -203,13 +204,13 @@ def open_connection(
         **parameters,
     )
     try:
-        connection = connect(options=settings.options(login.session))
+        connection = connect(options=settings.libpq_options(login.session))
     except psycopg.OperationalError as error:
         if not ((unknown := _UNKNOWN_SETTING.match(_PREFIX.sub("", str(error)))) and unknown[1] in settings.NEWER):
             raise
         # The server is older than haop.toml says.
         known = {name: value for name, value in login.session.items() if name not in settings.NEWER}
-        connection = connect(options=settings.options(known))
+        connection = connect(options=settings.libpq_options(known))
     details = (connection.info.host, connection.info.port, login.user, time.monotonic() - started)
     _LOG.debug("connected to %s:%s as %s  %.3f s", *details)
     connection.answer_seconds = answer_seconds
@@ -217,7 +218,7 @@ def open_connection(
     return connection
 
 
-def opened(
+def open_session(
     endpoint: Endpoint, login: Login, *, name: str = "haop", answer_seconds: float = ANSWER_SECONDS
 ) -> BoundedConnection:
     """Connect to one server. A session for long work, such as an upgrade or a restore, also waits out a slow login.
@@ -248,7 +249,7 @@ def connected(
     Raises:
         Unanswered: the server refused, closed the connection, did not answer in time, or answered with an error.
     """
-    with opened(endpoint, login, answer_seconds=answer_seconds) as connection:
+    with open_session(endpoint, login, answer_seconds=answer_seconds) as connection:
         try:
             yield connection
         except psycopg.Error as error:
@@ -291,7 +292,7 @@ class Sessions:
         The login must always be the same. After an error a session is not used again.
         """
         with ExitStack() as closing:
-            session = self._take(endpoint) or opened(endpoint, login)
+            session = self._take(endpoint) or open_session(endpoint, login)
             closing.callback(session.close)
             session.answer_seconds = answer_seconds
             try:
@@ -327,7 +328,7 @@ class Sessions:
         """
         with ExitStack() as closing:
             old = self._take_spare(endpoint)
-            session = closing.enter_context(old or opened(endpoint, login))
+            session = closing.enter_context(old or open_session(endpoint, login))
             try:
                 if old:
                     session.execute("SELECT")

@@ -20,7 +20,7 @@ def roles(connection: BoundedConnection) -> dict[str, bool]:
     return dict(found.fetchall())
 
 
-def owners(connection: BoundedConnection) -> dict[str, str]:
+def database_owners(connection: BoundedConnection) -> dict[str, str]:
     """Return the owner of each database."""
     return dict(connection.execute("SELECT datname, pg_get_userbyid(datdba) FROM pg_database").fetchall())
 
@@ -29,7 +29,7 @@ def available_extensions(connection: BoundedConnection) -> list[str]:
     return [name for (name,) in connection.execute("SELECT name FROM pg_available_extensions")]
 
 
-def preloaded(connection: BoundedConnection) -> str:
+def preloaded_libraries(connection: BoundedConnection) -> str:
     """Return the value of shared_preload_libraries with which the server has started."""
     row = connection.execute("SHOW shared_preload_libraries").fetchone()
     return str(row[0]) if row else ""

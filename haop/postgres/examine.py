@@ -15,7 +15,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _SECONDS = 10.0
 
 
-def server(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
+def server_facts(endpoint: Endpoint, login: Login, database: str) -> ServerFacts:
     """Collect the facts for `haop doctor`, over one connection and a second one to the application's database.
 
     Raises:

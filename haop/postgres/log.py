@@ -102,7 +102,7 @@ def newest_first(lines: Iterable[str], node: str) -> Iterator[LogLine]:
     yield from parse(reversed(waiting), node)
 
 
-def in_order(entries: Iterable[LogLine]) -> Iterator[LogLine]:
+def sort_by_time(entries: Iterable[LogLine]) -> Iterator[LogLine]:
     """Sort entries that are almost ordered by time; holds only a few of them in memory."""
     waiting: list[tuple[datetime, int, LogLine]] = []
     for number, entry in enumerate(entries):
@@ -113,9 +113,9 @@ def in_order(entries: Iterable[LogLine]) -> Iterator[LogLine]:
         yield heapq.heappop(waiting)[2]
 
 
-def merged(logs: Iterable[Iterable[LogLine]], since: datetime | None) -> Iterator[LogLine]:
+def merge_by_time(logs: Iterable[Iterable[LogLine]], since: datetime | None) -> Iterator[LogLine]:
     """Merge the entries of several nodes by time, from `since` on; holds only a few of them in memory."""
-    entries = heapq.merge(*map(in_order, logs), key=lambda entry: entry.at)
+    entries = heapq.merge(*map(sort_by_time, logs), key=lambda entry: entry.at)
     return (entry for entry in entries if since is None or entry.at >= since)
 
 

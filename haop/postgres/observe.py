@@ -42,7 +42,7 @@ def server_state(connection: BoundedConnection) -> Server:
         inserted=_lsn(row.pop("inserted")),
         oldest_wal=_lsn(row.pop("oldest_wal")),
         received_lsn=_lsn(row.pop("received_lsn")),
-        forks=forks(row.pop("history") or ""),
+        forks=parse_timeline_history(row.pop("history") or ""),
         upstream=endpoint_in(row.pop("upstream") or ""),
         senders=senders,
         slots=slots,
@@ -58,15 +58,15 @@ def senders(connection: BoundedConnection) -> tuple[Sender, ...]:
         return _senders(cursor)
 
 
-def forks(history: str) -> tuple[Fork, ...]:
+def parse_timeline_history(history: str) -> tuple[Fork, ...]:
     r"""Parse a timeline history file (`pg_wal/0000000N.history`) into the end of each earlier timeline.
 
-    >>> forks("1\t0/3000148\tno recovery target specified\n")
+    >>> parse_timeline_history("1\t0/3000148\tno recovery target specified\n")
     (Fork(timeline=1, at=Lsn(position=50331976)),)
 
     After a recovery along timeline 2 to a position on timeline 1, the file still has the former end of timeline 1.
 
-    >>> [str(fork.at) for fork in forks("1 0/5000000 x\n2 0/3000000 x\n")]
+    >>> [str(fork.at) for fork in parse_timeline_history("1 0/5000000 x\n2 0/3000000 x\n")]
     ['0/3000000', '0/3000000']
     """
     rows = [line.split() for line in history.splitlines() if line.strip() and not line.startswith("#")]
@@ -83,7 +83,7 @@ def _senders(cursor: Cursor[dict[str, Any]]) -> tuple[Sender, ...]:
     return tuple(Sender(**{**row, "flush_lsn": _lsn(row["flush_lsn"])}) for row in rows)
 
 
-def role(connection: BoundedConnection) -> tuple[Role, int]:
+def role_and_timeline(connection: BoundedConnection) -> tuple[Role, int]:
     """Return a server's role and timeline, with a cheap query.
 
     A standby's timeline is its WAL receiver's; 0 without one.

@@ -12,10 +12,10 @@ from psycopg.rows import dict_row
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
-from haop.model.settings import quorum
+from haop.model.settings import synchronous_standby_names
 from haop.postgres.connection import BoundedConnection, query
-from haop.postgres.observe import forks
-from haop.postgres.settings import rejection
+from haop.postgres.observe import parse_timeline_history
+from haop.postgres.settings import configuration_error
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.progress import Work
 from haop.system.waiting import wait_until
@@ -84,14 +84,14 @@ def drop_slot(connection: BoundedConnection, name: str) -> bool:
 
 def set_synchronous(connection: BoundedConnection, names: Collection[str]) -> None:
     """Make commits wait for any one of these standbys; with the archive, for all of these; with no names, for none."""
-    wanted = quorum(names)
+    wanted = synchronous_standby_names(names)
     current = connection.execute("SHOW synchronous_standby_names").fetchone()
     if current and current[0] == wanted:
         return
     _set(connection, synchronous_standby_names=wanted)
 
 
-def follow(connection: BoundedConnection, upstream: str, slot: str) -> None:
+def repoint_standby(connection: BoundedConnection, upstream: str, slot: str) -> None:
     """Point a running standby at another primary; PostgreSQL 13 and newer do it without a restart."""
     _set(connection, primary_conninfo=upstream, primary_slot_name=slot)
 
@@ -116,13 +116,13 @@ def reset_replication_settings(connection: BoundedConnection) -> None:
         connection.execute("SELECT pg_reload_conf()")
 
 
-def upstream(connection: BoundedConnection) -> str:
+def primary_conninfo(connection: BoundedConnection) -> str:
     """Return a standby's `primary_conninfo`; the password is in the file that it names."""
     row = connection.execute("SHOW primary_conninfo").fetchone()
     return str(row[0]) if row else ""
 
 
-def base_backup(connection: BoundedConnection, node: str) -> tuple[int, int] | None:
+def base_backup_progress(connection: BoundedConnection, node: str) -> tuple[int, int] | None:
     """Return the progress of a node's base backup: bytes streamed and estimated total; None if there is no backup."""
     row = connection.execute(query("base_backup"), [node]).fetchone()
     return (int(row[0]), int(row[1])) if row else None
@@ -142,10 +142,10 @@ def write_token(connection: BoundedConnection, token: str) -> Lsn:
     """
     connection.execute("SET synchronous_commit = local")
     connection.execute("SELECT pg_logical_emit_message(true, 'haop', %s)", [token])
-    return flushed(connection)
+    return flush_lsn(connection)
 
 
-def restore_point(connection: BoundedConnection, name: str) -> Lsn:
+def create_restore_point(connection: BoundedConnection, name: str) -> Lsn:
     """Create a restore point; returns the position after it. Another record follows, at which a recovery can stop."""
     row = connection.execute("SELECT pg_create_restore_point(%s)::text", [name]).fetchone()
     assert row
@@ -153,20 +153,20 @@ def restore_point(connection: BoundedConnection, name: str) -> Lsn:
     return Lsn.parse(row[0])
 
 
-def flushed(connection: BoundedConnection) -> Lsn:
+def flush_lsn(connection: BoundedConnection) -> Lsn:
     """Return the flush position of a primary; it is after everything that this connection has committed."""
     row = connection.execute("SELECT pg_current_wal_flush_lsn()::text").fetchone()
     assert row is not None
     return Lsn.parse(row[0])
 
 
-def replayed(connection: BoundedConnection, lsn: Lsn) -> bool:
+def has_replayed(connection: BoundedConnection, lsn: Lsn) -> bool:
     """Return whether a standby has replayed everything up to that position."""
     row = connection.execute("SELECT pg_last_wal_replay_lsn() >= %s::pg_lsn", [str(lsn)]).fetchone()
     return bool(row and row[0])
 
 
-def replay_work(connection: BoundedConnection, name: str) -> list[Work]:
+def replay_progress(connection: BoundedConnection, name: str) -> list[Work]:
     """Return how far a standby has replayed: the progress of a wait for a fixed position."""
     with suppress(errors.Error):  # the wait's own probe reports it
         row = connection.execute("SELECT pg_last_wal_replay_lsn()::text").fetchone()
@@ -194,12 +194,12 @@ def restoring_from(connection: BoundedConnection, folder: PurePosixPath) -> Iter
     # would flush each copy; without one it reads its own.
     restore = 'cmp -s "$file" pg_wal/%f && exit 1; exec cp "$file" %p'
     path = shlex.quote(f"{folder}/").replace("%", "%%")
-    conninfo = upstream(connection)
+    conninfo = primary_conninfo(connection)
     _stop_summarizer(connection)
     command = f'for file in {path}%f {path}%f.partial; do test -f "$file" || continue; {restore}; done; exit 1'
-    override(connection, "restore_command", command)
+    override_setting(connection, "restore_command", command)
     if is_delayed(connection):
-        override(connection, "recovery_min_apply_delay", "0")
+        override_setting(connection, "recovery_min_apply_delay", "0")
     _set(connection, primary_conninfo="")
     try:
         _await_loaded(connection, "restore_command", command)
@@ -220,7 +220,7 @@ def _await_loaded(connection: BoundedConnection, name: str, value: str) -> None:
     try:
         wait_until(is_loaded, deadline=_RELOAD_SECONDS, pause=0.002, waiting_for="the standby to reload its settings")
     except DeadlineExceeded as error:
-        if why := rejection(connection):
+        if why := configuration_error(connection):
             raise HaopError(f"the standby rejects its settings: {why}", hint="haop doctor") from error
         raise
 
@@ -238,7 +238,7 @@ def _stop_summarizer(connection: BoundedConnection) -> None:
 
     if is_stopped():
         return
-    override(connection, "summarize_wal", "off")
+    override_setting(connection, "summarize_wal", "off")
     with suppress(DeadlineExceeded):  # a busy one ends at its next record
         wait_until(is_stopped, deadline=_SUMMARIZER_SECONDS, pause=0.002, waiting_for="the WAL summarizer to stop")
 
@@ -258,7 +258,7 @@ def above_timeline(connection: BoundedConnection, highest: int) -> Iterator[None
         others = "|".join(f"{timeline:08X}.history" for timeline in range(own + 1, highest + 1))
         # On a full disk the file stays empty, which serves as well. A failure would tell the server to take the number.
         placeholder = f'test ! -f "pg_wal/%f" && {{ echo "{_PLACEHOLDER}" >"%p" || test -e "%p"; }}'
-        override(connection, "restore_command", f"case %f in {others}) {placeholder} ;; *) {before} ;; esac")
+        override_setting(connection, "restore_command", f"case %f in {others}) {placeholder} ;; *) {before} ;; esac")
     try:
         yield
     finally:
@@ -283,7 +283,7 @@ class StandbyPosition:
     """The position of a standby, and the format of its WAL."""
 
     timeline: int
-    received: Lsn  # flushed to disk; never below `replayed`
+    received: Lsn  # flushed to disk; never below `has_replayed`
     replayed: Lsn
     receiving: bool
     segment: int  # bytes
@@ -301,12 +301,12 @@ def standby_position(connection: BoundedConnection) -> StandbyPosition:
         received=Lsn.parse(row.pop("received")),
         replayed=Lsn.parse(row.pop("replayed")),
         system=row.pop("system") % 2**64,
-        forks=forks(row.pop("history") or ""),
+        forks=parse_timeline_history(row.pop("history") or ""),
         **row,
     )
 
 
-def received(connection: BoundedConnection, lsn: Lsn) -> bool:
+def has_received(connection: BoundedConnection, lsn: Lsn) -> bool:
     """Return whether a standby has flushed the record that begins at that position."""
     # Since it was started it may have received nothing.
     statement = "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) > %s::pg_lsn"
@@ -382,7 +382,7 @@ def is_delayed(connection: BoundedConnection) -> bool:
     return bool(row and row[0])
 
 
-def override(connection: BoundedConnection, name: str, value: str) -> None:
+def override_setting(connection: BoundedConnection, name: str, value: str) -> None:
     """Change a setting during a promotion. Its old value in postgresql.auto.conf is kept for `restore_overrides`."""
     assert name in _OVERRIDDEN
     found = _auto_conf(connection)
@@ -402,7 +402,7 @@ def without_own_overrides(names: Sequence[str]) -> list[str]:
 
 
 def restore_overrides(connection: BoundedConnection) -> None:
-    """Undo every `override`, including those of a haop that was killed."""
+    """Undo every `override_setting`, including those of a haop that was killed."""
     found = _auto_conf(connection)
     kept = {name: before for name in _OVERRIDDEN if (before := found.get(_BACKUP_PREFIX + name)) is not None}
     for name, before in kept.items():

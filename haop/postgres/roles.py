@@ -133,7 +133,7 @@ def _disable_logging(connection: BoundedConnection) -> None:
 
 
 def _is_current(stored: str, name: str, password: str) -> bool:
-    return is_verifier(stored) and matches(stored, name, password)
+    return is_verifier(stored) and password_matches(stored, name, password)
 
 
 def ensure_database(connection: BoundedConnection, name: str, owner: str, monitor: str) -> str | None:
@@ -206,10 +206,10 @@ def verifier(password: str) -> str:
     return _verifier(password, os.urandom(16), _ITERATIONS)
 
 
-def matches(stored: str, user: str, password: str) -> bool:
+def password_matches(stored: str, user: str, password: str) -> bool:
     """Return whether a password matches the stored SCRAM verifier or MD5 hash.
 
-    >>> matches(verifier("secret"), "shop", "secret"), matches("md5" + "0" * 32, "shop", "secret")
+    >>> password_matches(verifier("secret"), "shop", "secret"), password_matches("md5" + "0" * 32, "shop", "secret")
     (True, False)
     """
     if stored.startswith("md5"):

@@ -11,7 +11,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.service import Endpoint
-from haop.model.settings import Pending
+from haop.model.settings import PendingSetting
 from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.system.waiting import wait_until
 
@@ -38,7 +38,7 @@ def is_stale(connection: BoundedConnection) -> bool:
     return bool(connection.execute(query("stale")).fetchall()[0][1])
 
 
-def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
+def reload_stale(endpoint: Endpoint, login: Login) -> tuple[PendingSetting, ...]:
     """Reload a server's configuration if its files have changed since the last load; returns the changed settings.
 
     Raises:
@@ -57,7 +57,7 @@ def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
     def reloaded() -> Mapping[str, str] | None:
         # A new session each time: it starts with the server's current settings.
         with connected(endpoint, login) as connection:
-            if wrong := rejection(connection):
+            if wrong := configuration_error(connection):
                 hint = "compare the files with haop.toml: haop render --check"
                 raise HaopError(f"the server at {endpoint} rejects its settings: {wrong}", hint=hint)
             loaded = connection.execute("SELECT pg_conf_load_time()").fetchone()
@@ -66,16 +66,18 @@ def reload_stale(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
     now = wait_until(
         reloaded, deadline=_RELOAD_SECONDS, pause=0.01, waiting_for=f"the server at {endpoint} to reload its settings"
     )
-    return tuple(Pending(name, values.get(name, ""), value) for name, value in now.items() if values.get(name) != value)
+    return tuple(
+        PendingSetting(name, values.get(name, ""), value) for name, value in now.items() if values.get(name) != value
+    )
 
 
-def rejection(connection: BoundedConnection) -> str | None:
+def configuration_error(connection: BoundedConnection) -> str | None:
     """Return why the server cannot load its configuration files; None if it can."""
     row = connection.execute(_CONFIG_ERRORS).fetchone()
     return row[0] if row else None
 
 
-def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
+def pending_restart(endpoint: Endpoint, login: Login) -> tuple[PendingSetting, ...]:
     """Return the settings that take effect only after a restart of the server.
 
     Raises:
@@ -85,7 +87,7 @@ def pending(endpoint: Endpoint, login: Login) -> tuple[Pending, ...]:
         return read_pending(connection)
 
 
-def read_pending(connection: BoundedConnection) -> tuple[Pending, ...]:
+def read_pending(connection: BoundedConnection) -> tuple[PendingSetting, ...]:
     """Return the settings that need a restart, over an open connection.
 
     Reads again while Patroni is rewriting postgresql.conf: all settings would seem removed.
@@ -102,10 +104,10 @@ def read_pending(connection: BoundedConnection) -> tuple[Pending, ...]:
 
     with suppress(DeadlineExceeded):  # the file really lacks the settings
         wait_until(is_written, deadline=_WRITE_SECONDS, waiting_for="postgresql.conf to be written")
-    return tuple(Pending(name, current, wanted) for name, current, wanted, _ in rows)
+    return tuple(PendingSetting(name, current, wanted) for name, current, wanted, _ in rows)
 
 
-def in_files(endpoint: Endpoint, login: Login, wanted: Mapping[str, str]) -> bool:
+def files_have_values(endpoint: Endpoint, login: Login, wanted: Mapping[str, str]) -> bool:
     """Return whether the server's configuration files have the `wanted` values, in effect or not."""
     last = "SELECT name, setting FROM pg_file_settings WHERE name = ANY(%s) ORDER BY seqno"
     with connected(endpoint, login) as connection:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from psycopg.rows import dict_row
 
 from haop.model.server import Slot
-from haop.model.versions import nearest
+from haop.model.versions import nearest_version
 from haop.postgres.connection import BoundedConnection, query
 
 
@@ -42,4 +42,4 @@ def slots(connection: BoundedConnection) -> tuple[Slot, ...]:
 
 def checkpoints_query(major: int) -> str:
     """Return the name of the query that counts checkpoints on this major version."""
-    return "checkpoints_17" if nearest(major).checkpointer_view else "checkpoints_15"
+    return "checkpoints_17" if nearest_version(major).checkpointer_view else "checkpoints_15"

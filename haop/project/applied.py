@@ -45,9 +45,9 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
     files = {str(path.relative_to(project.root)): path.read_bytes() for path in _paths_for_join(project)}
     if project.is_applied and not _has_authority(project):  # its key must not be lost with the folder's
         previous = read_applied()
-        files |= {name: previous[name] for name in previous.keys() - for_guard(previous).keys()}
+        files |= {name: previous[name] for name in previous.keys() - files_for_guard(previous).keys()}
         if not (project.authority / "ca.crt").exists():
-            restore(project.root, previous, only=TLS)
+            restore_missing_files(project.root, previous, only=TLS)
     if (adoption := ADOPTION.path(project)).exists():
         files[ADOPTION.in_project] = adoption.read_bytes()
     files |= {f"{TLS}/{path.name}": path.read_bytes() for each in ("*.crt", "*.key") for path in project.tls.glob(each)}
@@ -96,12 +96,12 @@ def _has_content(path: Path, content: bytes) -> bool:
         return False
 
 
-def staged(project: Project) -> Files:
+def read_staged(project: Project) -> Files:
     """Return the configuration files that are staged to be applied; none before the first call of `stage`."""
     return _as_files(STAGED_CONFIGURATION.read(project) or {})
 
 
-def for_guard(files: Files) -> Files:
+def files_for_guard(files: Files) -> Files:
     """Return the files that the guard gets: all but the ones that only `haop join` needs.
 
     The guard signs no certificate.
@@ -109,7 +109,7 @@ def for_guard(files: Files) -> Files:
     return {name: content for name, content in files.items() if not any(map(Path(name).match, _KEPT_FOR_JOIN))}
 
 
-def restore(root: Path, files: Files, *, only: str = "") -> list[str]:
+def restore_missing_files(root: Path, files: Files, *, only: str = "") -> list[str]:
     """Write the applied files that `root` lacks, and return their names. `only` limits the names to a prefix.
 
     `haop.toml` and `ca.crt` come last, so that an interrupted call can be repeated.
@@ -140,7 +140,7 @@ def _as_files(texts: Mapping[str, str]) -> Files:
     return {name: text.encode(errors="surrogateescape") for name, text in texts.items()}
 
 
-def of_folder(folder: Path) -> Files:
+def read_folder(folder: Path) -> Files:
     """Read all files below a folder, and return their contents by relative path."""
     return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
 
@@ -160,8 +160,8 @@ def version(project: Project) -> str | None:
 
 def publish_configuration(project: Project) -> None:
     """Apply the staged configuration of a cluster that has no state directory."""
-    if project.records == project.dot_haop and (files := staged(project)):
-        publish(project.applied.parent, for_guard(files), private=True)
+    if project.records == project.dot_haop and (files := read_staged(project)):
+        publish(project.applied.parent, files_for_guard(files), private=True)
         if project.spec.hosts:
             project_folder.claim(project)
 
@@ -195,7 +195,7 @@ def publish(folder: Path, files: Files, *, private: bool = False) -> None:
 
 def delete(project: Project) -> None:
     """Delete the applied configuration of a cluster whose data are deleted, and move its records into `.haop`."""
-    project_folder.remember(project, None)
+    project_folder.write(project, None)
     if project.records != project.dot_haop:
         directory.delete(project.records, project.dot_haop)
     with tolerated("parts of the applied configuration are left", OSError):

@@ -40,7 +40,7 @@ def record(
 ) -> None:
     """Write an audit line for one step of an operation, whose later steps may fail."""
     project.record(action, outcome, at=clock.now(), node=node, detail=detail)
-    share(project)
+    copy_to_etcd(project)
 
 
 @contextmanager
@@ -81,10 +81,10 @@ def audited(
                     detail=outcome.detail,
                     loss=outcome.loss,
                 )
-                share(project)
+                copy_to_etcd(project)
 
 
-def share(project: Project) -> None:
+def copy_to_etcd(project: Project) -> None:
     """Copy the newest events of the audit trail to etcd, if there is one and it answers."""
     if not project.spec.hosts:
         return
@@ -120,10 +120,12 @@ def remote_events(project: Project) -> list[Event]:
     known = {(event.at, event.action, event.outcome) for event in local}
     remote = [event for event in _parse_events(documents) if (event.at, event.action, event.outcome) not in known]
     history, sync = json.loads(histories[0]) if histories else [], project.spec.durability is Durability.SYNC
-    return [*remote, *promotions(history, [*local, *remote], sync=sync)]
+    return [*remote, *promotion_events(history, [*local, *remote], sync=sync)]
 
 
-def promotions(history: Sequence[Sequence[Any]], commands: Iterable[Event], *, sync: bool = False) -> Iterator[Event]:
+def promotion_events(
+    history: Sequence[Sequence[Any]], commands: Iterable[Event], *, sync: bool = False
+) -> Iterator[Event]:
     """Yield an event for each promotion in Patroni's timeline history.
 
     A promotion counts as a failover, unless a command asked for it or the primary stayed the same.

@@ -100,10 +100,10 @@ class Project:
     @property
     def records(self) -> Path:
         """The folder that commands share with the guard: locks, the audit trail, drills, the applied configuration."""
-        return identity.records_in(self.root, self.state_directory)
+        return identity.choose_records_folder(self.root, self.state_directory)
 
     @property
-    def is_state_directory_closed(self) -> bool:
+    def is_state_directory_inaccessible(self) -> bool:
         """Whether this user may not enter the parent of the state directories.
 
         Such a user would neither see the guard's records nor change them.
@@ -131,7 +131,7 @@ class Project:
         if self.root == self.state_directory:
             return True
         return directory.linked_from(self.dot_haop) == self.state_directory and not (
-            self.is_state_directory_closed or self.is_state_directory_foreign
+            self.is_state_directory_inaccessible or self.is_state_directory_foreign
         )
 
     @property
@@ -193,7 +193,7 @@ class Project:
         """
         import dotenv  # noqa: PLC0415 - only commands that connect to servers need it
 
-        path, text = self.source / ENV, reading.plain(self.text(ENV))
+        path, text = self.source / ENV, reading.normalise_text(self.text(ENV))
         if not (exposed or self.is_applied) and (mode := path.stat().st_mode) & 0o077:
             raise BadConfiguration(
                 f"{path}: readable by others (mode {mode & 0o777:o})", hint=f"chmod 600 {shlex.quote(str(path))}"
@@ -212,7 +212,7 @@ class Project:
         from dotenv.parser import parse_stream  # noqa: PLC0415 - as in `secrets`
 
         try:
-            lines = {line.key: line for line in parse_stream(io.StringIO(reading.plain(self.text(ENV))))}
+            lines = {line.key: line for line in parse_stream(io.StringIO(reading.normalise_text(self.text(ENV))))}
         except BadConfiguration:  # `secrets` reports it
             return ()
         return tuple(

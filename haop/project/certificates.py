@@ -20,24 +20,24 @@ from haop.errors import HaopError
 from haop.system import state_file
 
 # A long validity: an expired CA must not stop a cluster. It signs only the nodes of this cluster.
-_VALID = timedelta(days=3650)
+_VALIDITY = timedelta(days=3650)
 _RENEW_BEFORE = timedelta(days=365)  # before they expire
 
 
-def authority(folder: Path, cluster: str) -> Path:
+def ensure_authority(folder: Path, cluster: str) -> Path:
     """Create or renew the certificate authority in `folder` as needed, and return the path of its certificate.
 
     `ca.key` has mode 0600 and never leaves the folder. If it is missing, the certificate is not changed.
     """
     path, key_path = folder / "ca.crt", folder / "ca.key"
     if path.exists():
-        old = _read(path)
+        old = _read_certificate(path)
         if not _is_current(old) and key_path.exists():
-            _write(path, _sign_authority(old.subject, _read_key(key_path)))
+            _write_certificate(path, _sign_authority(old.subject, _read_key(key_path)))
         return path
     state_file.make_folder(folder)
     key = _create_key(key_path)
-    _write(path, _sign_authority(_distinguished_name(f"haop cluster {cluster}"), key))
+    _write_certificate(path, _sign_authority(_distinguished_name(f"haop cluster {cluster}"), key))
     return path
 
 
@@ -51,15 +51,15 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
         HaopError: the node has no certificate, and the authority's key is missing.
     """
     path, key_path = folder / f"{node}.crt", folder / f"{node}.key"
-    issuer, exists = _read(folder / "ca.crt"), path.exists() and key_path.exists()
+    issuer, exists = _read_certificate(folder / "ca.crt"), path.exists() and key_path.exists()
     if not (
         exists
-        and _is_current(_read(path), issuer)
-        and _covers_addresses(_read(path), [*filter(None, [address]), *names])
+        and _is_current(_read_certificate(path), issuer)
+        and _covers_addresses(_read_certificate(path), [*filter(None, [address]), *names])
     ):
         if (folder / "ca.key").exists():
             key = _read_key(key_path) if exists else _create_key(key_path)
-            _write(
+            _write_certificate(
                 path,
                 _sign_node_certificate(node, key, issuer, _read_key(folder / "ca.key"), address=address, names=names),
             )
@@ -71,30 +71,32 @@ def issue(folder: Path, node: str, address: str | None = None, names: Sequence[s
 
 def issue_client(folder: Path, client: str) -> None:
     """Write the certificate and key of a client, if they are missing. It names no address, so it is valid from any."""
-    path, key_path, issuer = folder / f"{client}.crt", folder / f"{client}.key", _read(folder / "ca.crt")
-    if (folder / "ca.key").exists() and not (path.exists() and key_path.exists() and _is_current(_read(path), issuer)):
+    path, key_path, issuer = folder / f"{client}.crt", folder / f"{client}.key", _read_certificate(folder / "ca.crt")
+    if (folder / "ca.key").exists() and not (
+        path.exists() and key_path.exists() and _is_current(_read_certificate(path), issuer)
+    ):
         issuer_key = _read_key(folder / "ca.key")
         builder = (
             _builder(_distinguished_name(client), issuer.subject, _create_key(key_path), issuer_key)
             .add_extension(_key_usage(is_authority=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         )
-        _write(path, builder.sign(issuer_key, hashes.SHA256()))
+        _write_certificate(path, builder.sign(issuer_key, hashes.SHA256()))
 
 
-def self_signed(folder: Path, name: str) -> str:
+def ensure_self_signed(folder: Path, name: str) -> str:
     """Return a self-signed certificate for a peer to pin, as PEM; create it and its key if it is missing."""
     path = folder / f"{name}.crt"
     if not path.exists():
         key, subject = _create_key(folder / f"{name}.key"), _distinguished_name(f"haop {secrets.token_hex(8)}")
         usages = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
-        _write(
+        _write_certificate(
             path, _builder(subject, subject, key, key).add_extension(usages, critical=False).sign(key, hashes.SHA256())
         )
     return path.read_text(encoding="utf-8")
 
 
-def last_year(authority_pem: str) -> str:
+def expiry_year(authority_pem: str) -> str:
     """Return the year in which the authority's certificate expires.
 
     In the environment of a service that reads it only at its start, a renewal makes that service outdated. Each
@@ -170,7 +172,7 @@ def _builder(
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + _VALID)
+        .not_valid_after(now + _VALIDITY)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(issuer_key_id, critical=False)
     )
@@ -194,7 +196,7 @@ def _distinguished_name(common_name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def _read(path: Path) -> x509.Certificate:
+def _read_certificate(path: Path) -> x509.Certificate:
     return x509.load_pem_x509_certificate(path.read_bytes())
 
 
@@ -214,6 +216,6 @@ def _create_key(path: Path) -> ec.EllipticCurvePrivateKey:
     return key
 
 
-def _write(path: Path, certificate: x509.Certificate) -> None:
+def _write_certificate(path: Path, certificate: x509.Certificate) -> None:
     """Write a certificate atomically, because a certificate that exists is used without further checks."""
     state_file.replace(path, certificate.public_bytes(serialization.Encoding.PEM).decode())

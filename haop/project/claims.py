@@ -35,7 +35,7 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
         yield
 
 
-def claimed(project: Project) -> frozenset[str]:
+def claimed_services(project: Project) -> frozenset[str]:
     """Return the names of the services that a running command has claimed."""
     with suppress(FileNotFoundError):
         return frozenset(path.name for path in CLAIM.path(project).parent.iterdir() if locks.holder(path))
@@ -49,9 +49,9 @@ def may_stop(project: Project, name: str) -> bool:
     """
     if not (locks.COMMAND.command(project) and guard_hold.will_act(project)):
         return True
-    return bool(guard_hold.ACTING.command(project)) or name in claimed(project)
+    return bool(guard_hold.ACTING.command(project)) or name in claimed_services(project)
 
 
 def _guard_honours_claims(project: Project, names: Collection[str]) -> bool:
     guard = locks.holder(guard_hold.lock_file(project))
-    return (guard is None or HONOURED in guard) and claimed(project).issuperset(names)
+    return (guard is None or HONOURED in guard) and claimed_services(project).issuperset(names)

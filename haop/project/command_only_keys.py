@@ -12,7 +12,7 @@ _COMMAND_ONLY_TABLES = ("compatibility", "drills", "objectives")
 _COMMAND_ONLY_WEB_KEYS = ("url", "read_page", "write_page", "health_page")
 
 
-def taken(applied: Mapping[str, Any], desired: Mapping[str, Any]) -> dict[str, Any]:
+def merge_into_applied(applied: Mapping[str, Any], desired: Mapping[str, Any]) -> dict[str, Any]:
     """Return a copy of the applied `haop.toml` in which the command-only keys have their desired values.
 
     Both arguments are parsed TOML. `desired` is not validated, so the result may be invalid. A command-only key that

@@ -39,7 +39,7 @@ def _edit_file(path: Path, edits: list[Edit]) -> None:
 
 def tables(project: Project) -> dict[str, dict[str, Any]]:
     """Return the keys of each table of `haop.toml` by its header, such as `postgres.sizing`; no arrays of tables."""
-    return dict(_flatten_tables(reading.parse(reading.plain(project.config)), ""))
+    return dict(_flatten_tables(reading.parse(reading.normalise_text(project.config)), ""))
 
 
 def _flatten_tables(parent: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -7,7 +7,7 @@ from typing import Self
 
 from haop.errors import BadConfiguration
 from haop.model.authentication import ADMIN, ADMIN_KEY, derived_password
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
@@ -66,7 +66,7 @@ class Secrets:
         keys = [f.name.upper() for f in fields(cls) if f.name not in {"values", *unused_fields}]
         for key in (*keys, *extra_keys):
             if not values.get(key):
-                hint = f"add {key}=... to {source}{nearest(key, [k for k in values if k not in keys])}"
+                hint = f"add {key}=... to {source}{did_you_mean(key, [k for k in values if k not in keys])}"
                 hint += remedy if key in keys else ""
                 raise BadConfiguration(f"{source}: {key} is missing or empty", hint=hint)
             require_usable(source, key, str(values[key]))

@@ -9,7 +9,7 @@ def read(project: Project) -> int | None:
     return DATA_VERSION.read_if_intact(project)
 
 
-def remember(project: Project) -> None:
+def write(project: Project) -> None:
     """Record the project's PostgreSQL major version as the version of the data, except over several hosts."""
     if project.spec.hosts:  # another operator may change it
         return

@@ -32,10 +32,10 @@ def between(old: Project, new: Project, reasons: Mapping[str, str]) -> list[str]
     return [*lines, *_secret_changes(old.secrets().values, new.secrets().values)]
 
 
-def unapplied(applied: Project, desired: Project) -> dict[str, str]:
+def unapplied_changes(applied: Project, desired: Project) -> dict[str, str]:
     """Return how the desired configuration differs from the applied one, by key and without secrets."""
-    old, new = (reading.parse(reading.plain(each.config)) for each in (applied, desired))
-    changes = dict(_key_changes(command_only_keys.taken(old, new), new, ""))
+    old, new = (reading.parse(reading.normalise_text(each.config)) for each in (applied, desired))
+    changes = dict(_key_changes(command_only_keys.merge_into_applied(old, new), new, ""))
     before, after = (each.secrets(exposed=True).values for each in (applied, desired))
     for key in {**before, **after}:
         if before.get(key) != after.get(key):

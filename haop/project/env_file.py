@@ -44,13 +44,13 @@ def with_values_of(text: str, source: str, keys: list[str]) -> str:
 
     The quotes are copied too: they decide whether Compose expands a `$`.
     """
-    raw = written_values(source)
+    raw = raw_values(source)
     for key in keys:
         text = _with_raw_value(text, key, raw.get(key))
     return text
 
 
-def written_values(text: str) -> dict[str, str]:
+def raw_values(text: str) -> dict[str, str]:
     """Return the values of a `.env` by key as they are written, with their quotes and escapes."""
     last = {each.key: each for each in _bindings(text)}
     return {key: _split_assignment(last[key])[1] for key in values(text)}

@@ -20,7 +20,7 @@ def announce(project: Project) -> None:
     _write_exit_period(project, now - _ROUNDING_SECONDS, now + _EXIT_SECONDS)
 
 
-def note_start(project: Project) -> None:
+def record_start(project: Project) -> None:
     """Record that the next guard has started, so that no later exit counts as the announced exit."""
     if (period := _read_exit_period(project)) and (now := time.time()) < period[1]:
         _write_exit_period(project, period[0], now)

@@ -18,7 +18,7 @@ from haop.state import mirror
 from haop.state.core.failover import ACTING_LOCK, GUARD_LOCK, KEPT_PAUSE, PAUSE, PROMOTION_LOCK, QUEUE_LOCK, Pause
 from haop.state.record import Damaged
 from haop.system import pids, state_file
-from haop.system.clock import SYSTEM_CLOCK, Moment, moment
+from haop.system.clock import SYSTEM_CLOCK, Moment, current_moment
 from haop.system.files import sync_folder
 from haop.system.waiting import wait_until
 
@@ -28,7 +28,7 @@ _GUARD = "guard"
 _holds_until_primary: dict[Path, ExitStack] = {}  # by project
 
 
-def prepare(project: Project) -> None:
+def create_lock_files(project: Project) -> None:
     """Create the lock files now: later the disk may be full.
 
     Raises:
@@ -54,7 +54,7 @@ def guard_may_act(project: Project) -> Iterator[bool]:
 
 
 @contextmanager
-def acting(project: Project, seconds: float) -> Iterator[None]:
+def acquire_for_guard(project: Project, seconds: float) -> Iterator[None]:
     """Take the right to move the primary for another thread of the guard, after the current action or command.
 
     Raises:
@@ -78,7 +78,7 @@ def hold(project: Project, command: str | None = None) -> AbstractContextManager
 
 @contextmanager
 def hold_until_primary(project: Project) -> Iterator[None]:
-    """Keep the guard from acting until the context ends or `note_primary` reports a writable primary.
+    """Keep the guard from acting until the context ends or `end_hold_until_primary` reports a writable primary.
 
     This is for a command that leaves the start of the primary to `haop up`.
     """
@@ -89,10 +89,10 @@ def hold_until_primary(project: Project) -> Iterator[None]:
         yield
     finally:
         if is_outermost:
-            note_primary(project)
+            end_hold_until_primary(project)
 
 
-def note_primary(project: Project) -> None:
+def end_hold_until_primary(project: Project) -> None:
     """Let the guard act again after `hold_until_primary`, because the primary accepts writes."""
     if held := _holds_until_primary.pop(project.root, None):
         held.close()
@@ -136,7 +136,7 @@ def _acquire_queued(
         return wait_until(attempt, deadline=seconds, pause=0.05, waiting_for=waiting_for, hint="haop guard status")
 
 
-ACTING = locks.Reentrant(ACTING_LOCK, _acquire_for_command)
+ACTING = locks.ReentrantLock(ACTING_LOCK, _acquire_for_command)
 
 
 @contextmanager
@@ -156,16 +156,16 @@ def await_promotion_allowed(project: Project) -> None:
         )
 
 
-def reason(project: Project) -> str | None:
+def idle_reason(project: Project) -> str | None:
     """Return why the guard may not act now; None if it may."""
     if project.is_state_directory_lost:
         return "the cluster's home is missing"
-    if pause := paused(project):
+    if pause := current_pause(project):
         return f"paused {pause.summary}"
-    return f"`haop {running}` is running" if (running := command(project)) else None
+    return f"`haop {running}` is running" if (running := holding_command(project)) else None
 
 
-def command(project: Project) -> str | None:
+def holding_command(project: Project) -> str | None:
     """Return the name of the running command that has the right to move the primary, or None."""
     record = holder(project)
     return str(record.get("command")) if record and record.get("command") != _GUARD else None
@@ -181,7 +181,7 @@ def held_by(project: Project) -> locks.Holder | None:
 
 def will_act(project: Project) -> bool:
     """Return whether a guard runs and is not paused, so that it acts unless a command holds it."""
-    return locks.holder(lock_file(project)) is not None and not paused(project)
+    return locks.holder(lock_file(project)) is not None and not current_pause(project)
 
 
 def end_guard(project: Project) -> None:
@@ -198,10 +198,11 @@ def holder(project: Project) -> Mapping[str, Any] | None:
 def pause(project: Project, seconds: float | None, why: str) -> Pause:
     """Pause the guard for so many seconds; None: indefinitely.
 
-    During a stop, a timed pause is kept for `end_stop`: at its end the guard would start the nodes. A stop ends an
-    indefinite one, so that a forgotten pause cannot leave the cluster without failover after `haop down` and `haop up`.
+    During a stop, a timed pause is kept for `resume_after_stop`: at its end the guard would start the nodes. A stop
+    ends an indefinite one, so that a forgotten pause cannot leave the cluster without failover after `haop down` and
+    `haop up`.
     """
-    now = moment()
+    now = current_moment()
     new_pause = Pause(
         why=why,
         actor=actor(),
@@ -210,7 +211,7 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
         until=None if seconds is None else (now.wall + timedelta(seconds=seconds)).isoformat(timespec="seconds"),
         seconds=now.seconds + (seconds or 0.0),
     )
-    previous = paused(project)
+    previous = current_pause(project)
     is_stopped = previous is not None and previous.is_for_stop
     if is_stopped and new_pause.until:
         KEPT_PAUSE.write(project, new_pause)
@@ -227,13 +228,13 @@ def pause(project: Project, seconds: float | None, why: str) -> Pause:
 
 def resume(project: Project) -> Pause | None:
     """End the guard's pause, and return that pause; None if the guard was not paused."""
-    ended = paused(project)
+    ended = current_pause(project)
     KEPT_PAUSE.remove(project)
     PAUSE.remove(project)
     return ended
 
 
-def end_stop(project: Project) -> None:
+def resume_after_stop(project: Project) -> None:
     """End the guard's pause for a planned stop, once the nodes run again.
 
     An operator's timed pause goes on until its own end.
@@ -254,7 +255,7 @@ def _restore_kept_pause(project: Project) -> None:
         mirror.copy_or_warn(KEPT_PAUSE.path(project))
 
 
-def paused(project: Project, now: Moment | None = None) -> Pause | None:
+def current_pause(project: Project, now: Moment | None = None) -> Pause | None:
     """Return the guard's current pause, or None.
 
     Setting the wall clock neither ends nor prolongs it, unless the machine has been rebooted.
@@ -267,14 +268,14 @@ def paused(project: Project, now: Moment | None = None) -> Pause | None:
         return Pause(why=f"{PAUSE.path(project).name} is unreadable", actor="an unknown user", at="an unknown time")
     if until is None:
         return found
-    now = now or moment()
+    now = now or current_moment()
     over = now.seconds >= found.seconds if now.boot and now.boot == found.boot else now.wall >= until
     return None if over else found
 
 
 def down_since(project: Project) -> datetime | None:
     """Return when the cluster was stopped on purpose; None if it has been started again."""
-    pause = paused(project)
+    pause = current_pause(project)
     return datetime.fromisoformat(pause.at) if pause and pause.is_for_stop else None
 
 

@@ -35,7 +35,7 @@ def state_directory_of(root: Path) -> Path | None:
     """
     if root.parent == directory.ROOT:
         return root
-    env_id = id_in(root)
+    env_id = read_cluster_id(root)
     named_directory = directory.for_cluster(env_id) if env_id else directory.linked_from(root / DOT_HAOP)
     if named_directory and project_folder_of(named_directory) == root:
         return named_directory
@@ -43,7 +43,7 @@ def state_directory_of(root: Path) -> Path | None:
         folder = project_folder_of(state_directory)
         if folder == root and (is_peer(state_directory, env_id) or _may_belong_to(root, state_directory)):
             return state_directory
-        if folder == root and _is_in_use(named_directory) and _recorded_stamp(state_directory) == stamp(root):
+        if folder == root and _is_in_use(named_directory) and _recorded_stamp(state_directory) == folder_inode(root):
             return state_directory  # the files of another cluster of this machine were copied over its own
         # A follower of 0.3.0 has not recorded its folder.
         if folder is None and not _is_in_use(named_directory) and is_peer(state_directory, env_id):
@@ -53,10 +53,10 @@ def state_directory_of(root: Path) -> Path | None:
 
 def records_of(root: Path) -> Path:
     """Return the folder with the records of a project folder's cluster, even if its `haop.toml` cannot be read."""
-    return records_in(root, state_directory_of(root))
+    return choose_records_folder(root, state_directory_of(root))
 
 
-def records_in(root: Path, state_directory: Path | None) -> Path:
+def choose_records_folder(root: Path, state_directory: Path | None) -> Path:
     """Return the folder with the cluster's records: the state directory if it is in use, else `.haop` in `root`."""
     if root == state_directory:  # also while it is lost: what the guard still writes must reach the mirror
         return root
@@ -72,14 +72,14 @@ def cluster_id(env: bytes) -> str | None:
     return env_file.values(env.decode(errors="replace")).get(ID_KEY)
 
 
-def id_in(folder: Path) -> str | None:
+def read_cluster_id(folder: Path) -> str | None:
     """Return the cluster ID in the folder's `.env`; None if the file has no ID or cannot be read."""
     with suppress(OSError, reading.LimitError):
         return cluster_id(reading.read_bytes(folder / ENV))
     return None
 
 
-def name_in(folder: Path) -> str | None:
+def read_cluster_name(folder: Path) -> str | None:
     """Return the cluster's name in the folder's `haop.toml`; None if the file cannot be read."""
     with suppress(OSError, ValueError, LookupError, TypeError):
         return str(reading.parse(reading.read_text(folder / CONFIG))["cluster"]["name"])
@@ -92,7 +92,7 @@ def project_folder_of(state_directory: Path) -> Path | None:
     return Path(record.path) if record else None
 
 
-def stamp(folder: Path) -> str | None:
+def folder_inode(folder: Path) -> str | None:
     """Return the folder's inode number, which survives a rename but not a copy; None if it cannot be read."""
     with suppress(OSError):
         return str(folder.stat().st_ino)
@@ -107,7 +107,7 @@ def is_peer(state_directory: Path, peer_id: str | None) -> bool:
     return any(cluster_id(files.get(ENV, "").encode(errors="replace")) == peer_id for files in stored)
 
 
-def release(root: Path) -> None:
+def forget_project_folder(root: Path) -> None:
     """Make every state directory forget `root` as its project folder, before a new project is written there.
 
     The cluster of a deleted folder with this path must not take the new project for its own.
@@ -122,10 +122,10 @@ def _may_belong_to(root: Path, state_directory: Path) -> bool:
 
     One machine cannot have two clusters with one name. With another name and ID, it is another cluster's folder.
     """
-    if name := name_in(root):
+    if name := read_cluster_name(root):
         return name == directory.cluster_name(state_directory)
     has_files = (root / CONFIG).exists() or os.path.lexists(root / APPLIED.in_project)
-    return has_files and not id_in(root)
+    return has_files and not read_cluster_id(root)
 
 
 def _recorded_stamp(state_directory: Path) -> str | None:

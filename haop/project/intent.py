@@ -47,11 +47,11 @@ def is_running(project: Project, intent: Intent) -> bool:
 
     A living process is not enough: a guard outlives a failover that failed.
     """
-    holders = filter(None, (locks.command(project), guard_hold.holder(project)))
+    holders = filter(None, (locks.command_record(project), guard_hold.holder(project)))
     return any((each["pid"], each["process"]) == (intent.pid, intent.process) for each in holders)
 
 
-def drill(project: Project) -> str | None:
+def drill_started_at(project: Project) -> str | None:
     """Return the start time of the drill in progress; None if there is none."""
     begun = read(project)
     return begun.at if begun and begun.is_drill else None

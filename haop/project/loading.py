@@ -28,7 +28,7 @@ def load(start: Path) -> Project:
         BadConfiguration: the folder's file is needed, and is not valid.
         Refused: there is no project, other users can change its files, or it is a copied folder with another name.
     """
-    root = location.trusted(location.find(start))
+    root = location.require_trusted(location.find(start))
     project = _load_if_started(root) or _load_desired(root)
     if project.spec.hosts:
         project = _with_etcd_configuration(project)
@@ -40,7 +40,7 @@ def load_folder(start: Path, *edits: Edit) -> Project:
 
     `edits` are made in the text of `haop.toml` before its keys are checked, and never saved.
     """
-    root = location.trusted(location.find(start))
+    root = location.require_trusted(location.find(start))
     try:
         return _load_desired(root, *edits)
     except BadConfiguration as error:
@@ -54,7 +54,7 @@ def load_for_guard(start: Path) -> Project:
 
     `start` may be a cluster's state directory.
     """
-    root = start if start.parent == directory.ROOT else location.trusted(location.find(start))
+    root = start if start.parent == directory.ROOT else location.require_trusted(location.find(start))
     return _load_applied(root, uses_folder=False) or _load_desired(root)
 
 
@@ -73,7 +73,7 @@ def peek(root: Path) -> Project | None:
     return project.whole
 
 
-def edited(project: Project, *edits: Edit) -> Project:
+def with_edits(project: Project, *edits: Edit) -> Project:
     """Return the project with haop's edits made in its `haop.toml` and `.env`, in memory.
 
     The edits reach the project folder when the project is applied.
@@ -84,10 +84,10 @@ def edited(project: Project, *edits: Edit) -> Project:
     texts = {name: project.text(name) for name in (CONFIG, ENV)}
     for edit in edits:
         texts[edit.file] = edit.change(texts[edit.file])
-    return evaluated(replace(project, config=texts[CONFIG], env=texts[ENV], edits=(*project.edits, *edits)))
+    return with_rebuilt_spec(replace(project, config=texts[CONFIG], env=texts[ENV], edits=(*project.edits, *edits)))
 
 
-def evaluated(project: Project) -> Project:
+def with_rebuilt_spec(project: Project) -> Project:
     """Return the project with its `spec` rebuilt from its `haop.toml`, its placement and its role as a follower."""
     path = project.source / CONFIG
     document = _parse_toml(path, project.config)
@@ -96,7 +96,7 @@ def evaluated(project: Project) -> Project:
         with suppress(BadConfiguration):  # a finding reports a broken folder
             if (desired := _read_text(project.root / CONFIG)) != project.config:
                 spec = _build_spec(
-                    path, command_only_keys.taken(document, _parse_toml(path, desired)), project.placement
+                    path, command_only_keys.merge_into_applied(document, _parse_toml(path, desired)), project.placement
                 )
     stage = pairing.stage_of(project.records)
     if stage and stage.has_one_node:
@@ -120,10 +120,10 @@ def _load_if_started(root: Path) -> Project | None:
         return None
     if not (project and placement.has_run(project.records)):
         return None
-    has_other_name = identity.name_in(root) not in {None, project.spec.name}
+    has_other_name = identity.read_cluster_name(root) not in {None, project.spec.name}
     if has_other_name and project.spec.deployment.in_containers:
         is_own = identity.project_folder_of(project.records) == root or identity.is_peer(
-            project.records, identity.id_in(root)
+            project.records, identity.read_cluster_id(root)
         )
         if not is_own:  # a copied folder that is meant to become another cluster must not act on the original
             return None
@@ -132,7 +132,7 @@ def _load_if_started(root: Path) -> Project | None:
 
 def _load_applied(root: Path, *, uses_folder: bool) -> Project | None:
     state_directory = identity.state_directory_of(root)
-    current = APPLIED_CONFIGURATION.path(identity.records_in(root, state_directory))
+    current = APPLIED_CONFIGURATION.path(identity.choose_records_folder(root, state_directory))
     while True:
         version = current.resolve()
         try:
@@ -148,7 +148,7 @@ def _load_applied(root: Path, *, uses_folder: bool) -> Project | None:
         return None
     if project.state_directory and not project.placement.no_home and project.records == project.dot_haop:
         return None  # `.haop` has a link to another cluster's state directory, or a backup of one
-    return evaluated(replace(project, is_applied=True, uses_folder=uses_folder))
+    return with_rebuilt_spec(replace(project, is_applied=True, uses_folder=uses_folder))
 
 
 def _with_etcd_configuration(project: Project) -> Project:
@@ -164,7 +164,7 @@ def _with_etcd_configuration(project: Project) -> Project:
         project.secrets()
         env = shared.env_in(project)
         newer = replace(project, config=shared.config, env=env or project.text(ENV), lacks_applied_env=not env)
-        newer = evaluated(replace(newer, is_applied=True))
+        newer = with_rebuilt_spec(replace(newer, is_applied=True))
         newer.secrets()
         return newer
     return project
@@ -178,14 +178,14 @@ def _load_desired(root: Path, *edits: Edit) -> Project:
     }:
         raise former_name(str(former), project.spec.name)  # nor may a copied folder share the state directory
     if project.spec.hosts and placement.has_run(project.records):
-        former = identity.name_in(project.applied)
+        former = identity.read_cluster_name(project.applied)
         if former and former != project.spec.name:
             raise former_name(former, project.spec.name)
     if project.spec.deployment is COMPOSE:
         project = replace(
             project, placement=placement.read(legacy.folder_with(PLACEMENT.name, project.dot_haop, project.records))
         )
-    return evaluated(project)
+    return with_rebuilt_spec(project)
 
 
 def _read_project(root: Path, state_directory: Path | None, source: Path, *edits: Edit) -> Project:
@@ -208,7 +208,7 @@ def _read_text(path: Path) -> str:
 
 def _parse_toml(path: Path, text: str) -> Mapping[str, Any]:
     try:
-        return reading.parse(reading.plain(text))
+        return reading.parse(reading.normalise_text(text))
     except reading.LimitError as error:
         raise BadConfiguration(f"{path} cannot be read: {error}") from error
     except ValueError as error:

@@ -126,13 +126,13 @@ def _written_paths(root: Path) -> Iterator[Path]:
         folders[:] = [name for name in folders if not name.startswith("postgres-")]  # a copy of PostgreSQL's package
 
 
-def require_trusted_place(root: Path) -> None:
+def require_trusted_destination(root: Path) -> None:
     """Raise `Refused` if other users could change the files of a new project in `root`."""
     with suppress(OSError):  # the attempt to write explains that better
-        trusted(root)
+        require_trusted(root)
 
 
-def trusted(root: Path) -> Path:
+def require_trusted(root: Path) -> Path:
     """Return `root`, or raise `Refused` if other users can change its files."""
     rendered = (f"{STACK}/{path.name}" for path in (root / STACK).glob("*"))
     privileges.require_trusted(root, CONFIG, ENV, DOT_HAOP, STACK, *rendered)

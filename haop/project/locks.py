@@ -39,7 +39,7 @@ class _Acquisition:
     locks: ExitStack = field(default_factory=ExitStack)
 
 
-class Reentrant:
+class ReentrantLock:
     """A lock among the records that a process may take again: a demo runs commands, a drill uses parts of `up`."""
 
     def __init__(self, lock: Entry, acquire: Callable[[Project, Path, str], AbstractContextManager[object]]) -> None:
@@ -102,7 +102,7 @@ class Holder:
             return None
 
 
-def held(project: Project, command: str) -> AbstractContextManager[None]:
+def hold_project(project: Project, command: str) -> AbstractContextManager[None]:
     """Return a context that holds the project's lock, so that no other process changes the cluster.
 
     This process may open the context again.
@@ -121,15 +121,15 @@ def _acquire_or_refuse(project: Project, path: Path, command: str) -> Iterator[N
     with locked(project.records.parent, path, record) as acquired:
         if not acquired:
             raise _already_running_error(_read_holder(path), SYSTEM_CLOCK.now())
-        state_mirror = mirror.containing(path)
+        state_mirror = mirror.for_path(path)
         with state_mirror.in_use() if state_mirror else nullcontext():
             yield
 
 
-COMMAND = Reentrant(COMMAND_LOCK, _acquire_or_refuse)
+COMMAND = ReentrantLock(COMMAND_LOCK, _acquire_or_refuse)
 
 
-class Held:
+class HeldLock:
     """A lock that this process holds."""
 
     def __init__(self, descriptor: int, path: Path) -> None:
@@ -142,7 +142,7 @@ class Held:
 
 
 @contextmanager
-def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool = False) -> Iterator[Held | None]:
+def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool = False) -> Iterator[HeldLock | None]:
     """Hold the file lock at `path` while the context is open; yield None at once if another process holds it.
 
     Programs started meanwhile do not inherit the lock.
@@ -170,7 +170,7 @@ def locked(root: Path, path: Path, record: Mapping[str, Any], *, keep_file: bool
                 "queryable": _set_queryable_lock(descriptor),
             }
             _write_record(descriptor, {**own, **record})
-        yield Held(descriptor, path)
+        yield HeldLock(descriptor, path)
     finally:
         with suppress(OSError):
             if keep_file and not created:
@@ -196,7 +196,7 @@ def _remove_or_flush(folder: Path) -> None:
         sync_folder(folder.parent)
 
 
-def read(path: Path) -> Mapping[str, Any] | None:
+def read_record(path: Path) -> Mapping[str, Any] | None:
     """Return the holder's record in a lock file, even if that process has exited; None if the file has no record."""
     try:
         if not path.stat().st_size:  # no holder; the guard polls twice a second, and stat is faster
@@ -209,7 +209,7 @@ def read(path: Path) -> Mapping[str, Any] | None:
 
 def holder(path: Path) -> Mapping[str, Any] | None:
     """Return the record of the running process that holds the lock; None without a holder, or before its record."""
-    record = read(path)
+    record = read_record(path)
     if not record or not isinstance(record.get("pid"), int):
         return None
     is_running = (
@@ -234,7 +234,7 @@ def _has_queryable_lock(path: Path) -> bool:
     return False
 
 
-def command(project: Project) -> Mapping[str, Any] | None:
+def command_record(project: Project) -> Mapping[str, Any] | None:
     """Return the record of the running command that holds the project's lock, or None."""
     return holder(COMMAND.path(project))
 
@@ -245,12 +245,12 @@ def require_not_running(project: Project, *commands: str) -> None:
     Raises:
         Refused: names the command.
     """
-    if (record := command(project)) and record.get("command") in commands and record["pid"] != os.getpid():
+    if (record := command_record(project)) and record.get("command") in commands and record["pid"] != os.getpid():
         raise _already_running_error(_read_holder(COMMAND.path(project)), SYSTEM_CLOCK.now())
 
 
 def _read_holder(path: Path) -> Holder | None:
-    return Holder.of(read(path))
+    return Holder.of(read_record(path))
 
 
 def _already_running_error(holder: Holder | None, now: datetime) -> Refused:

@@ -93,7 +93,7 @@ def add(project: Project, loss: Loss) -> None:
         _LOG.warning("cannot store the loss of %s: %s", loss, error)
 
 
-def withdraw(project: Project, node: str) -> None:
+def withdraw_unmeasured(project: Project, node: str) -> None:
     """Forget a node's losses of unknown extent, once the node has reported how far its WAL reaches."""
     with _locked(project):
         OPEN_LOSSES.write(project, [each for each in read(project) if each.node != node or each.end is not None])
@@ -128,7 +128,7 @@ def _close_in_etcd(project: Project, loss: Loss) -> None:
     from haop.project import shared_losses  # noqa: PLC0415 - see above
 
     try:
-        shared_losses.close(project, loss.identity)
+        shared_losses.mark_acknowledged(project, loss.identity)
     except ConnectionFailed as error:
         raise HaopError(
             f"etcd cannot record that: {error.message}", hint=Hint("haop up, then haop acknowledge", "up")

@@ -43,7 +43,7 @@ def is_arriving(root: Path) -> bool:
     return ARRIVAL.exists(folders_of(root))
 
 
-def source(project: Project) -> Endpoint | None:
+def source_primary(project: Project) -> Endpoint | None:
     """Return the address of the source cluster's primary; None unless a move to this cluster is unfinished."""
     found = arrival(project)
     return Endpoint(found.host, found.port) if found else None

@@ -18,7 +18,7 @@ _NOT_MOVED = "haop up has not yet moved the guard's records"
 _TRACES_OF_A_START = (GUARD_LOCK, LAST_PRIMARY, SUPERUSER_PASSWORDS)
 
 
-class NotPlaced(HaopError):
+class PlacementFailed(HaopError):
     """The state directory or the guard's service does not work on this machine.
 
     `instead` is a placement that does without it.

@@ -17,13 +17,13 @@ PROMOTE, STACK_STOPPED, NODES_STOPPED = "promote", "stack stopped", "nodes stopp
 _VALID_SECONDS = 45.0  # for a restart of the guard, or for the start of the primary after that of its container
 
 
-def note(records: Path, work: str | None) -> None:
+def write(records: Path, work: str | None) -> None:
     """Record or renew the operator's current work, for the link to report; None removes the record."""
     with suppress(OSError):  # then the work raises alerts
         PLANNED_WORK.write(records, work or None)
 
 
-def noted(records: Path) -> str | None:
+def read(records: Path) -> str | None:
     """Return the operator's recorded work; None if there is no record or it has expired."""
     with suppress(OSError, ValueError):
         if abs(time.time() - PLANNED_WORK.path(records).stat().st_mtime) < _VALID_SECONDS:
@@ -32,7 +32,7 @@ def noted(records: Path) -> str | None:
 
 
 def running_command(project: Project) -> str | None:
-    record = locks.command(project)
+    record = locks.command_record(project)
     return record.get("command") if record else None
 
 

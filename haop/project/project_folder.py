@@ -44,19 +44,21 @@ def claim(project: Project) -> None:
     """Record `project.root` as the project folder of a cluster that was just started, unless it has another."""
     if project.uses_folder:
         with suppress(OSError, Damaged):  # neither may prevent a start
-            remember(project, find(project) or project.root)
+            write(project, find(project) or project.root)
 
 
 def take_over(project: Project) -> None:
     """Make `project.root` the cluster's project folder in place of any other, and write an audit event."""
-    remember(project, project.root)
+    write(project, project.root)
     audit.record(project, "join", f"the cluster's own folder is {project.root}")
 
 
-def remember(project: Project, folder: Path | None) -> None:
+def write(project: Project, folder: Path | None) -> None:
     """Record `folder` as the cluster's project folder; None removes the record."""
     wanted = (
-        ProjectFolder(os.fsencode(folder).decode(errors="surrogateescape"), identity.stamp(folder)) if folder else None
+        ProjectFolder(os.fsencode(folder).decode(errors="surrogateescape"), identity.folder_inode(folder))
+        if folder
+        else None
     )
     for each in _record_folders(project):
         if PROJECT_FOLDER.read(each) != wanted:
@@ -89,7 +91,7 @@ def _candidate_paths(record: ProjectFolder, root: Path) -> Iterator[Path]:
     with suppress(OSError):
         if missing := [each for each in (path, *path.parents) if not each.exists()]:
             moved += (each / path.relative_to(missing[-1]) for each in missing[-1].parent.iterdir())
-    yield from (each.resolve() for each in moved if record.stamp and identity.stamp(each) == record.stamp)
+    yield from (each.resolve() for each in moved if record.stamp and identity.folder_inode(each) == record.stamp)
 
 
 def _is_same_folder(folder: Path, root: Path) -> bool:

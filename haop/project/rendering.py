@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 from haop.features import sidecar_kinds
 from haop.model import settings
-from haop.model.config.sections import OWN_PARAMETERS, layout
+from haop.model.config.sections import OWN_PARAMETERS, image_layout
 from haop.model.config.sidecar import LINK_ADDRESS
-from haop.model.config.sizing import Machine, for_machine
+from haop.model.config.sizing import Machine, settings_for_machine
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec, Durability, node_image
 from haop.model.service import Endpoint, Kind, Service
-from haop.model.settings import quorum
+from haop.model.settings import synchronous_standby_names
 from haop.model.text import size
 from haop.model.versions import SUPPORTED, VERSIONS
 from haop.project import Project, template_values
@@ -37,12 +37,12 @@ _CHECKSUM = "\n# Checksum, which shows an edit: "
 _ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
 
 
-def locale(postgres: int) -> str:
+def initdb_locale_options(postgres: int) -> str:
     """Return the options of initdb with which text sorts the same on every machine."""
     return f"{_BUILTIN_PROVIDER} {_LOCALE}" if VERSIONS[postgres].builtin_locale else _LOCALE
 
 
-def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
+def stack_files(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequence[str]) -> dict[str, str]:
     """Render the files of `stack/` that every runtime needs, and return their texts by file name.
 
     Args:
@@ -63,7 +63,7 @@ def stack(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: Sequen
     }
 
 
-def compose(
+def compose_files(
     project: Project,
     services: Mapping[str, Service],
     endpoints: Mapping[str, Endpoint],
@@ -118,7 +118,7 @@ def _with_checksum(text: str) -> str:
     return f"{text}{_CHECKSUM}{hashlib.sha256(text.encode()).hexdigest()[:16]}\n"
 
 
-def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:
+def host_files(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> dict[str, str]:
     """Render a Compose file for each host, and return these and the images' build files by their names in `stack/`.
 
     Args:
@@ -132,7 +132,7 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
             host=host,
             compose=spec.compose,
             services=list(services.values()),
-            mount=layout(spec.postgres).mount,
+            mount=image_layout(spec.postgres).mount,
             image=node_image(spec),
         )
         files[f"{host}.yaml"] = _render("hosts/host.yaml", values)
@@ -141,7 +141,7 @@ def hosts(spec: ClusterSpec, by_host: Mapping[str, Mapping[str, Service]]) -> di
     return files
 
 
-def new_cluster(
+def new_cluster_files(
     spec: ClusterSpec, managed_by_patroni: Iterable[str], initdb_values: template_values.Initdb
 ) -> dict[str, str]:
     """Render the files with which a Patroni node creates a new cluster, and return their texts by file name.
@@ -159,7 +159,7 @@ def new_cluster(
     }
 
 
-def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]:
+def project_files(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]:
     """Render `haop.toml`, `.env` and the other files of a new project, by file name. Each call makes new passwords.
 
     With a `machine`, memory and WAL are sized for it.
@@ -179,7 +179,7 @@ def project(spec: ClusterSpec, machine: Machine | None = None) -> dict[str, str]
         roles=[role for role in spec.roles if role not in {database.owner for database in spec.databases}],
         nodes=spec.nodes,
         parameters=spec.parameters,
-        sizing=for_machine(machine, len(spec.nodes)) if machine else {},
+        sizing=settings_for_machine(machine, len(spec.nodes)) if machine else {},
         machine=machine,
         size=size,
         require_tls=spec.require_tls,
@@ -211,12 +211,12 @@ def script(name: str, spec: ClusterSpec) -> str:
     return _render(name, {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})
 
 
-def unit(values: template_values.GuardUnit) -> str:
+def guard_unit(values: template_values.GuardUnit) -> str:
     """Render the systemd unit that runs the guard."""
     return _render("guard.service", values)
 
 
-def tunnel(values: template_values.Tunnel) -> str:
+def tunnel_config(values: template_values.Tunnel) -> str:
     """Render HAProxy's configuration for the TLS tunnel of a host."""
     return _render("tunnel.cfg", values)
 
@@ -226,12 +226,12 @@ def override(values: template_values.Override) -> str:
     return _render("endpoint/override.yaml", values)
 
 
-def manifest(values: template_values.CnpgManifest) -> str:
+def cnpg_manifest(values: template_values.CnpgManifest) -> str:
     """Render a CloudNativePG `Cluster` manifest."""
     return _render("cnpg.yaml", values)
 
 
-def page(name: str, values: Mapping[str, object]) -> str:
+def html_page(name: str, values: Mapping[str, object]) -> str:
     """Render an HTML page, with every value escaped."""
     return _environment(escaping=True).get_template(f"{name}.j2").render(values)
 
@@ -244,7 +244,7 @@ def _script_values(spec: ClusterSpec) -> template_values.Script:
         container=spec.deployment.in_containers,
         patroni=bool(spec.hosts),
         image=node_image(spec),
-        session=settings.options(settings.session_settings(spec.postgres)),
+        session=settings.libpq_options(settings.session_settings(spec.postgres)),
         advances_archive_slot=spec.advances_archive_slot,
     )
 
@@ -254,8 +254,8 @@ def _node_script_values(spec: ClusterSpec, endpoints: Mapping[str, Endpoint]) ->
         **_script_values(spec),
         nodes=[{"name": name, "host": endpoint.host, "port": endpoint.port} for name, endpoint in endpoints.items()],
         linux=_runs_on_linux(spec),
-        locale=locale(spec.postgres),
-        mount=layout(spec.postgres).mount,
+        locale=initdb_locale_options(spec.postgres),
+        mount=image_layout(spec.postgres).mount,
         adopted=list(spec.application.volumes),
         archive_slot=settings.ARCHIVE if spec.has_archive else "",
         link=LINK_ADDRESS.host if spec.has_link else "",
@@ -268,8 +268,8 @@ def _adopted_script_values(spec: ClusterSpec) -> template_values.AdoptedScript:
     return template_values.AdoptedScript(
         **_script_values(spec),
         adopted_service=spec.application.service or "",
-        mount=layout(spec.postgres).mount,
-        data=layout(spec.postgres, adopted=True).data,
+        mount=image_layout(spec.postgres).mount,
+        data=image_layout(spec.postgres, adopted=True).data,
         parameters=spec.parameters,
     )
 
@@ -285,7 +285,7 @@ def _pg_hba_values(spec: ClusterSpec, networks: Sequence[str]) -> template_value
 
 def _postgresql_conf_values(spec: ClusterSpec) -> template_values.PostgresqlConf:
     # Patroni removes its own value when it promotes a node without standbys; it expects no names but its own choice.
-    strict = "ANY 1 (*)" if spec.hosts else quorum(node.name for node in spec.nodes)
+    strict = "ANY 1 (*)" if spec.hosts else synchronous_standby_names(node.name for node in spec.nodes)
     return template_values.PostgresqlConf(
         cluster=spec.name,
         container=spec.deployment.in_containers,
@@ -304,13 +304,13 @@ def _new_cluster_values(spec: ClusterSpec, managed_by_patroni: Iterable[str] = (
     return template_values.NewCluster(
         cluster=spec.name,
         patroni=bool(spec.hosts),
-        session=settings.options(settings.session_settings(spec.postgres)),
+        session=settings.libpq_options(settings.session_settings(spec.postgres)),
         database=spec.database,
         owner=spec.owner,
         roles=spec.roles,
         databases=spec.all_databases,
         own_parameters=sorted({*OWN_PARAMETERS, *managed_by_patroni}),
-        confirming=quorum(node.name for node in spec.nodes[1:]) if names_standbys else "",
+        confirming=synchronous_standby_names(node.name for node in spec.nodes[1:]) if names_standbys else "",
     )
 
 

@@ -16,7 +16,7 @@ def write(project: Project, passwords: Mapping[str, str]) -> None:
         RETIRED_PASSWORDS.write(project, dict(passwords))
 
 
-def others(project: Project, passwords: Mapping[str, str]) -> dict[str, str]:
+def without_retired(project: Project, passwords: Mapping[str, str]) -> dict[str, str]:
     """Return the given passwords by role without the retired passwords, which must not be set."""
     retired = read(project)
     return {role: password for role, password in passwords.items() if retired.get(role) != password}

@@ -20,7 +20,7 @@ from haop.project.names import ENV
 
 
 @dataclass(frozen=True, slots=True)
-class Shared:
+class SharedConfiguration:
     """The text of the applied `haop.toml` in etcd, and the signature of the `.env` that was applied with it."""
 
     config: str
@@ -31,14 +31,16 @@ class Shared:
         texts = [project.text(ENV)]
         with suppress(OSError, ValueError):
             texts.append(reading.read_bytes(project.root / ENV).decode())
-        return next((text for text in texts if _signature(project, reading.plain(text)) == self.env_signature), None)
+        return next(
+            (text for text in texts if _signature(project, reading.normalise_text(text)) == self.env_signature), None
+        )
 
 
 def write(project: Project) -> None:
     """Store the project's signed `haop.toml` in etcd. Raises `ConnectionFailed` unless etcd has a quorum."""
     value = ""  # without the key, at least no outdated one stays
     if _can_sign(project):
-        env_signature = _signature(project, reading.plain(project.text(ENV)))
+        env_signature = _signature(project, reading.normalise_text(project.text(ENV)))
         content = json.dumps({"config": project.config, "env_signature": env_signature})
         value = f"{_signature(project, content)} {content}"
     if not (answer := _first_answer(project)):
@@ -48,7 +50,7 @@ def write(project: Project) -> None:
         client.put([member], project.tls, _etcd_key(project), value)
 
 
-def read(project: Project) -> Shared | None:
+def read(project: Project) -> SharedConfiguration | None:
     """Return the applied configuration from etcd; None if etcd does not answer or has none with a valid signature."""
     if not (_can_sign(project) and (answer := _first_answer(project))):
         return None
@@ -56,7 +58,7 @@ def read(project: Project) -> Shared | None:
     if not hmac.compare_digest(signature.encode(), _signature(project, content).encode()):
         return None
     document = json.loads(content)
-    return Shared(document["config"], document["env_signature"])
+    return SharedConfiguration(document["config"], document["env_signature"])
 
 
 def _first_answer(project: Project) -> tuple[Endpoint, str] | None:

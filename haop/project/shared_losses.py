@@ -48,12 +48,12 @@ def add(project: Project, loss: Identity, fields: Mapping[str, Any]) -> None:
     _put(project, "open", loss, fields)
 
 
-def close(project: Project, loss: Identity) -> None:
+def mark_acknowledged(project: Project, loss: Identity) -> None:
     """Mark a loss as acknowledged in etcd."""
     _put(project, "closed", loss, loss)
 
 
-def cover(project: Project, fork: Fork) -> None:
+def mark_fork_reported(project: Project, fork: Fork) -> None:
     """Record that a promotion has reported the loss at this fork."""
     where = fork.timeline, fork.at.position
     _put(project, "covered", where, where)

@@ -40,7 +40,7 @@ def parse(text: str) -> dict[str, Any]:
     return tomllib.loads(_normalise_newlines(text).removeprefix("\ufeff"))
 
 
-def meaning(text: str) -> dict[str, Any] | None:
+def parse_or_none(text: str) -> dict[str, Any] | None:
     """Parse a TOML text; return None if the text is not valid."""
     try:
         return parse(text)
@@ -162,7 +162,7 @@ def _statement_texts(text: str) -> Iterator[str]:
     pending = ""
     for line in lines(text):
         pending += line
-        if meaning(pending) is not None:
+        if parse_or_none(pending) is not None:
             yield pending
             pending = ""
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from haop.errors import Refused
 from haop.project import toml_statements
-from haop.project.toml_statements import Keys, Statement, is_same, meaning, parse
+from haop.project.toml_statements import Keys, Statement, is_same, parse, parse_or_none
 
 __all__ = ["parse", "with_document", "with_key", "with_node_key", "with_table", "without_table"]
 
@@ -86,7 +86,7 @@ class _Editor:
             text = text.removesuffix(self._newline)
         if self._original.startswith("\ufeff"):
             text = f"\ufeff{text}"
-        if not is_same(meaning(text), document):
+        if not is_same(parse_or_none(text), document):
             raise _cannot_edit_error(())
         return text
 
@@ -111,7 +111,7 @@ class _Editor:
         else:
             self._remove(keys, is_table=True)
             self._add(keys, new)
-        if meaning(self._text) is None:
+        if parse_or_none(self._text) is None:
             raise _cannot_edit_error(keys)
 
     def _change_entries(self, keys: Keys, old: list[Any], new: list[Any]) -> None:
@@ -165,7 +165,7 @@ class _Editor:
         for index, each in enumerate(statements):
             if each.text.startswith(f"# {header}"):
                 text = _join_replacing(statements, index, each.text.removeprefix("# "))
-                if is_same(meaning(text), meaning(self._text)):
+                if is_same(parse_or_none(text), parse_or_none(self._text)):
                     self._text = text
                     return
 
@@ -178,7 +178,7 @@ class _Editor:
             if not each.text.strip():
                 break
             example = each.text.removeprefix("# ")
-            if each.text.startswith(f"# {keys[-1]} =") and [*(meaning(example) or ())] == [keys[-1]]:
+            if each.text.startswith(f"# {keys[-1]} =") and [*(parse_or_none(example) or ())] == [keys[-1]]:
                 self._text = _join_replacing(statements, index, toml_statements.with_value(example, value))
                 return True
         return False

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.errors import Refused
-from haop.features import modules
+from haop.features import feature_modules
 from haop.model.finding import Finding, Severity
 from haop.model.hint import OnlyUp, commands_of, only_up
 from haop.project import Project, intent, locks, moved
@@ -24,18 +24,18 @@ class Unfinished:
 
     finding: Finding
     own_commands: Collection[str] = ()  # only these and `ALWAYS_ALLOWED` may change the cluster; none: all may
-    may_look: bool = True  # whether other commands may read the cluster
+    allows_reading: bool = True  # whether other commands may read the cluster
     includes_up: bool = False  # its command does what `haop up` does, which is allowed but would not complete it
 
     def allows(self, command: str, *, changing: bool) -> bool:
-        is_open = not self.own_commands or (self.may_look and not changing)
+        is_open = not self.own_commands or (self.allows_reading and not changing)
         return is_open or command in ALWAYS_ALLOWED or command in self.own_commands
 
 
 def find(project: Project) -> Iterator[Unfinished]:
     """Yield each unfinished operation of the cluster, and each damaged record of one."""
     sources: list[Callable[[Project], Iterator[Unfinished]]] = [_unfinished_move]
-    sources += [module.unfinished for module in modules("unfinished")]
+    sources += [module.unfinished for module in feature_modules("unfinished")]
     for source in (*sources, _unfinished_post_restore, _unfinished_intent):
         try:
             yield from source(project)
@@ -56,7 +56,7 @@ def require_allowed(project: Project, command: str, *, changing: bool = False) -
             raise Refused(work.finding.message, hint=work.finding.hint)
 
 
-def leading_out(project: Project, hint: str | None) -> str | None:
+def usable_hint(project: Project, hint: str | None) -> str | None:
     """Return `hint`, or the hint that completes the unfinished work if that work would refuse the hinted command."""
     return _hint_of_blocking_work(list(find(project)), hint) or hint
 
@@ -66,7 +66,7 @@ def findings(project: Project) -> Iterator[Finding]:
     return (work.finding for work in find(project))
 
 
-def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> list[Finding]:
+def with_usable_hints(project: Project, found: Collection[Finding]) -> list[Finding]:
     """Return the findings with hints that complete unfinished work, in place of hints that would not."""
     works = list(find(project))
     repairs = {finding.node: finding.hint for finding in found if finding.code == "interrupted"}
@@ -84,7 +84,7 @@ def with_hints_that_lead_out(project: Project, found: Collection[Finding]) -> li
     return [replace(finding, hint=hint(finding)) for finding in found]
 
 
-def interrupted(message: str, hint: str, node: str | None = None) -> Finding:
+def interrupted_finding(message: str, hint: str, node: str | None = None) -> Finding:
     """Return the warning about an interrupted operation."""
     return Finding(code="interrupted", severity=Severity.WARNING, node=node, message=message, hint=hint)
 
@@ -115,16 +115,16 @@ def _unfinished_move(project: Project) -> Iterator[Unfinished]:
         hint = f"complete the move: haop -C {arrival.origin} move {project.root}; what it does: haop logs"
     else:
         return
-    yield Unfinished(interrupted(message, hint), {"move", "copy"}, may_look=False)
+    yield Unfinished(interrupted_finding(message, hint), {"move", "copy"}, allows_reading=False)
 
 
 def _unfinished_post_restore(project: Project) -> Iterator[Unfinished]:
     if not (record := replacement.read(project)):
         return
-    if record.is_interrupted and locks.command(project):
+    if record.is_interrupted and locks.command_record(project):
         yield in_progress(f"the last steps of haop {record.by}")
     elif record.is_interrupted:
-        yield Unfinished(interrupted(f"interrupted: haop {record.by}", only_up("complete it")))
+        yield Unfinished(interrupted_finding(f"interrupted: haop {record.by}", only_up("complete it")))
     for task, failure in record.failures.items():
         if task is replacement.Task.ROUTES:  # the status tries them by itself
             continue
@@ -148,4 +148,4 @@ def _unfinished_intent(project: Project) -> Iterator[Unfinished]:
         hint = "repair the cluster: " + record.remedy
         if isinstance(record.remedy, OnlyUp):
             hint = only_up("repair the cluster")
-        yield Unfinished(interrupted(f"interrupted: {record.summary}", hint, record.node))
+        yield Unfinished(interrupted_finding(f"interrupted: {record.summary}", hint, record.node))

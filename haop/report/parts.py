@@ -104,7 +104,7 @@ class _Sources:
         secrets = [*configuration.secrets(self._document, env), *stored_secrets.read(self._records)]
         self._cluster_id = self._variables.get("CLUSTER_ID", "")
         if isinstance(self._project, Project) and self._project.is_applied:  # the logs are of that configuration
-            config, env = (reading.plain(self._project.text(name)) for name in (CONFIG, ENV))
+            config, env = (reading.normalise_text(self._project.text(name)) for name in (CONFIG, ENV))
             names += configuration.names(configuration.parse(config), env)
             secrets += configuration.secrets(configuration.parse(config), env)
             self._cluster_id = configuration.variables(env).get("CLUSTER_ID", "")
@@ -197,7 +197,7 @@ class _Sources:
         return _json(reports)
 
     def _guard_log(self) -> str:
-        with os.fdopen(private_files.regular(self._records / "guard" / "log"), "rb") as file:
+        with os.fdopen(private_files.open_regular(self._records / "guard" / "log"), "rb") as file:
             lines = [line.decode(errors="replace") for line in islice(files.newest_first(file), _ENTRIES)]
         return _lines(logs.guard_file(reversed(lines), self.redactor))
 
@@ -236,7 +236,7 @@ def _docker() -> str:
 
 
 def _read(path: Path) -> str:
-    with os.fdopen(private_files.regular(path), encoding="utf-8-sig", errors="replace") as file:
+    with os.fdopen(private_files.open_regular(path), encoding="utf-8-sig", errors="replace") as file:
         reading.require_size(os.fstat(file.fileno()).st_size)
         return file.read()
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.adoption.records import AGREED_PASSWORDS
-from haop.follow import stored
+from haop.follow import peer_files
 from haop.project import CONFIG, ENV
 from haop.report import configuration
 from haop.state.core.pairing import BASE_FILES, PEER_FILES
@@ -23,9 +23,9 @@ def read(records: Path) -> Iterator[str]:
     for record in (AGREED_PASSWORDS, HELD_PASSWORDS, RETIRED_PASSWORDS):
         yield from (record.read_if_intact(records) or {}).values()
     with suppress(*_DAMAGED):
-        for passwords in stored.earlier_passwords(records).values():
+        for passwords in peer_files.earlier_passwords(records).values():
             yield from map(str, passwords)
     for name in (PEER_FILES, BASE_FILES):
         with suppress(*_DAMAGED):
-            files = stored.read(records, name)
+            files = peer_files.read(records, name)
             yield from configuration.secrets(configuration.parse(str(files.get(CONFIG, ""))), files.get(ENV, ""))

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from haop.errors import HaopError
 from haop.model.hint import Hint
-from haop.model.status import put_back_error
+from haop.model.status import replaced_data_error
 
 FENCED, REJOIN, REINSTATE, REWINDING, REBUILD = "fenced", "rejoin", "reinstate", "rewinding", "rebuild"
 # Fenced, and only a rebuild can make the node a standby. "stranded" is written by the node script, which has kept the
@@ -101,7 +101,7 @@ def readmitted(name: str, marker: str, *, rebuild: bool = False) -> str:
         HaopError: only a rebuild can make it a standby.
     """
     if marker == PUT_BACK:
-        raise put_back_error(name)
+        raise replaced_data_error(name)
     if is_rebuild(marker):
         return marker
     if rebuild:
@@ -130,7 +130,7 @@ def reinstated(name: str, marker: str) -> str:
 
 def _require_usable(name: str, marker: str) -> None:
     if marker == PUT_BACK:
-        raise put_back_error(name)
+        raise replaced_data_error(name)
     if marker == REWINDING:
         raise HaopError(
             f"{name} cannot start: an interrupted pg_rewind left its data unusable",

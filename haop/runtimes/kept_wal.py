@@ -25,7 +25,7 @@ def collect(folder: Path, into: Path, owner: RunAs) -> Sequence[str]:
         files = [file for source in found for file in sorted(source.iterdir()) if _is_wal(file)]
     for file in files:
         with owner.files():
-            descriptor = private_files.regular(file)
+            descriptor = private_files.open_regular(file)
         with os.fdopen(descriptor, "rb") as stream:
             _store(stream, into / file.parent.name / file.name)
     return [path.name for path in found]

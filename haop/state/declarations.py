@@ -15,7 +15,7 @@ from haop.state.record import Deleted, Entry, Kind, Where
 def entries() -> tuple[Entry, ...]:
     """Return every declared entry, sorted by its path."""
     modules = [import_module(each.name) for each in pkgutil.iter_modules(core.__path__, f"{core.__name__}.")]
-    values = (value for module in (*modules, *features.modules("records")) for value in vars(module).values())
+    values = (value for module in (*modules, *features.feature_modules("records")) for value in vars(module).values())
     return tuple(sorted({value for value in values if isinstance(value, Entry)}, key=lambda entry: entry.name))
 
 

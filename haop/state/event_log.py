@@ -20,7 +20,7 @@ from haop.system.files import sync_folder
 
 LIMIT = 4 * 2**20
 # First words of the actions that are kept for ever; the prefix "guard" does not count.
-KEPT = frozenset({
+PERMANENT_ACTIONS = frozenset({
     "init", "adopt", "failover", "switchover", "reinstate", "fence", "rejoin", "rebuild", "drill", "change", "doctor",
     "down", "salvage", "promotion", "kept", "lost", "kill", "acknowledge",
 })  # fmt: skip
@@ -61,7 +61,7 @@ def oldest_first(records: Path, since: datetime | None = None) -> Iterator[Value
     """
     with ExitStack() as stack:
         for file in reversed(_open_files(records, stack)):
-            file.seek(0 if since is None else files.start(file, lambda line: _is_older(line, since)) or 0)
+            file.seek(0 if since is None else files.offset_after_older(file, lambda line: _is_older(line, since)) or 0)
             yield from (each for line in file if (each := _parse_line(line)) and (since is None or each["at"] >= since))
 
 
@@ -128,4 +128,7 @@ def _rotate(records: Path, descriptor: int) -> None:
 
 def _is_permanent(line: bytes) -> bool:
     values = _parse_line(line)
-    return values is not None and str(values.get("action", "")).removeprefix("guard ").partition(" ")[0] in KEPT
+    return (
+        values is not None
+        and str(values.get("action", "")).removeprefix("guard ").partition(" ")[0] in PERMANENT_ACTIONS
+    )

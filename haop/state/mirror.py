@@ -166,14 +166,14 @@ def attach(mirror: Mirror) -> None:
     _attached.setdefault(mirror.folder, mirror)
 
 
-def containing(path: Path) -> Mirror | None:
+def for_path(path: Path) -> Mirror | None:
     """Return the registered mirror whose original folder contains `path`, or None."""
     return next((_attached[each] for each in (path, *path.parents) if each in _attached), None)
 
 
 def copy(path: Path) -> None:
     """Pass the change of a file or folder on to its mirror, if it has one. Raises `OSError`."""
-    if mirror := containing(path):
+    if mirror := for_path(path):
         mirror.copy(path)
 
 

@@ -46,7 +46,7 @@ class Moment:
     seconds: float
 
 
-def moment() -> Moment:
+def current_moment() -> Moment:
     """Return the current timestamp. Its seconds also count while the machine is suspended."""
     seconds = time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
     return Moment(SYSTEM_CLOCK.now(), boot_id(), seconds)

@@ -22,7 +22,7 @@ LONGEST = 2**20  # bytes read of one line; a program may write a line of a gigab
 
 
 @contextmanager
-def opened(folder: Path) -> Iterator[int]:
+def open_folder(folder: Path) -> Iterator[int]:
     """Open a folder, following links, and yield its descriptor. Later changes to the path have no effect on it."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
@@ -43,7 +43,7 @@ def read_kernel_file(path: str) -> bytes:
         return b""
 
 
-def whole(chunks: Iterable[bytes], name: object) -> bytes:
+def join_limited(chunks: Iterable[bytes], name: object) -> bytes:
     """Join the chunks of a server's file that is always small.
 
     Raises:
@@ -60,7 +60,7 @@ def whole(chunks: Iterable[bytes], name: object) -> bytes:
     return bytes(content)
 
 
-def ensure(folder: int, name: str, text: str) -> None:
+def append_if_missing(folder: int, name: str, text: str) -> None:
     """Append a text to a file of an open folder, unless the file contains it. The folder's owner owns the file.
 
     Either all of the text is written or nothing. If it fits into the file's last block, it needs no free disk space.
@@ -73,7 +73,7 @@ def ensure(folder: int, name: str, text: str) -> None:
         before, owner = os.fstat(file), os.fstat(folder)
         if not stat.S_ISREG(before.st_mode):
             raise OSError(errno.EINVAL, os.strerror(errno.EINVAL), name)
-        content = whole(iter(lambda: os.read(file, _CHUNK), b""), name)
+        content = join_limited(iter(lambda: os.read(file, _CHUNK), b""), name)
         if text.encode() in content:
             return
         addition = (b"\n" if content and not content.endswith(b"\n") else b"") + text.encode()
@@ -132,7 +132,7 @@ def _read_line(file: IO[bytes]) -> bytes:
     return line
 
 
-def start(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | None:
+def offset_after_older(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | None:
     r"""Return the offset in a log before which all lines satisfy `is_older`; None if no line is older.
 
     Args:
@@ -140,7 +140,7 @@ def start(file: IO[bytes], is_older: Callable[[bytes], bool | None]) -> int | No
         is_older: whether a line is older; None if the line has no time.
 
     >>> import io
-    >>> start(io.BytesIO(b"1\n2\n3\n"), lambda line: line < b"3" if line else None)
+    >>> offset_after_older(io.BytesIO(b"1\n2\n3\n"), lambda line: line < b"3" if line else None)
     0
     """
     position = file.seek(0, os.SEEK_END)
@@ -168,14 +168,14 @@ def shipped(folder: str) -> Path:
     return inside if inside.is_dir() else Path(__file__).parents[2] / folder
 
 
-def sources(*templates: str) -> list[Path]:
+def template_sources(*templates: str) -> list[Path]:
     """Return the files of these templates, and the scripts that they include."""
     folder = shipped("templates")
     texts = "".join((folder / name).read_text(encoding="utf-8") for name in templates)
     return [folder / name for name in (*templates, *re.findall(r"'([\w/]+\.(?:sh|sh\.j2|lua))'", texts))]
 
 
-def built(name: str, *files: Path, base: str = "") -> str:
+def built_image_tag(name: str, *files: Path, base: str = "") -> str:
     """Return the tag of an image that haop builds.
 
     The tag has a hash of the image's files and base image, so that a change causes a rebuild.

@@ -12,7 +12,7 @@ _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434  # the same on x86, Arm, POWER, RISC-
 _LIBC = ctypes.PyDLL(None, use_errno=True)  # keeps the GIL: the calls do not block, and a fence must not wait for it
 
 
-def of(pid: int) -> int:
+def open_process(pid: int) -> int:
     """Open a pidfd; the caller closes it.
 
     Raises:
@@ -42,7 +42,7 @@ def _is_available() -> bool:
     if sys.platform != "linux":
         return False
     try:
-        os.close(of(os.getpid()))
+        os.close(open_process(os.getpid()))
     except OSError:  # a kernel before 5.3, or a seccomp filter
         return False
     return True

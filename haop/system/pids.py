@@ -38,7 +38,7 @@ def identity(pid: int) -> str | None:
 def is_running(pid: int, expected: str | None) -> bool:
     """Return whether the process with this ID and the identity `expected` is still running."""
     try:
-        return expected is not None and alive(psutil.Process(pid)) and identity(pid) == expected
+        return expected is not None and is_alive(psutil.Process(pid)) and identity(pid) == expected
     except psutil.NoSuchProcess:
         return False
 
@@ -60,7 +60,7 @@ def send_signal(pid: int, expected: str | None, number: int) -> None:
                 raise HaopError(f"process {pid} belongs to {process.username()}", hint=hint) from error
 
 
-def alive(process: psutil.Process) -> bool:
+def is_alive(process: psutil.Process) -> bool:
     """Return whether a process is running. A zombie responds to signal 0, but is not."""
     try:
         if process.status() != psutil.STATUS_ZOMBIE:
@@ -71,7 +71,7 @@ def alive(process: psutil.Process) -> bool:
     return False
 
 
-def paused(process: psutil.Process) -> bool:
+def is_paused(process: psutil.Process) -> bool:
     """Return whether a signal has stopped the process."""
     with suppress(psutil.NoSuchProcess):
         return bool(process.status() == psutil.STATUS_STOPPED)
@@ -90,12 +90,12 @@ def is_awake(pid: int, expected: str | None) -> bool:
 def is_stopped(pid: int) -> bool:
     """Return whether a signal has stopped the process with this ID; False if it does not exist."""
     try:
-        return paused(psutil.Process(pid))
+        return is_paused(psutil.Process(pid))
     except psutil.NoSuchProcess:
         return False
 
 
-def running(arguments: Sequence[str], folder: Path) -> list[int]:
+def find_by_arguments(arguments: Sequence[str], folder: Path) -> list[int]:
     """Return the IDs of the other processes that have these arguments and see the same folder.
 
     Only processes of this user or of the folder's owner count.

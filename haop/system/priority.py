@@ -13,7 +13,7 @@ from time import monotonic
 import psutil
 
 from haop.system import programs
-from haop.system.waiting import meanwhile
+from haop.system.waiting import repeat_in_background
 
 _NORMAL, _REAL_TIME = "normal", "real-time"
 _TARGET_NICE = -10
@@ -62,7 +62,7 @@ class SchedulingDelay:
 
 
 @contextmanager
-def raised() -> Iterator[tuple[Priority, SchedulingDelay]]:
+def raise_priority() -> Iterator[tuple[Priority, SchedulingDelay]]:
     """Permanently raise the priority of the main thread and of the threads that it starts. Only on Linux.
 
     Threads that only do housekeeping get it too. Python's global interpreter lock has no priority inheritance: on a
@@ -73,7 +73,7 @@ def raised() -> Iterator[tuple[Priority, SchedulingDelay]]:
     """
     delay = SchedulingDelay()
     programs.keep_priority()
-    with meanwhile(delay.wake, repeat(_PACE_SECONDS), name="lateness"):
+    with repeat_in_background(delay.wake, repeat(_PACE_SECONDS), name="lateness"):
         yield (Priority(_raise_cpu(), _raise_io(), _lock_memory()) if sys.platform == "linux" else Priority()), delay
 
 

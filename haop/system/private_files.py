@@ -40,7 +40,7 @@ def _is_file(path: Path) -> bool:
         return False
 
 
-def regular(path: Path) -> int:
+def open_regular(path: Path) -> int:
     """Open a regular file for reading, and return its descriptor. Links are followed, for example to another disk.
 
     Raises:
@@ -59,11 +59,11 @@ def first_line(path: Path, most: int = 1024) -> str:
     Raises:
         OSError: the file does not exist, or is not a regular file.
     """
-    with os.fdopen(regular(path), "rb") as file:
+    with os.fdopen(open_regular(path), "rb") as file:
         return file.readline(most).decode(errors="replace").strip()
 
 
-def opened(parent: Path, folder: str, name: str, flags: int = os.O_RDONLY) -> int:
+def open_nofollow(parent: Path, folder: str, name: str, flags: int = os.O_RDONLY) -> int:
     """Open a regular file in a folder without following links, and return its descriptor.
 
     Raises:
@@ -87,7 +87,7 @@ def opened(parent: Path, folder: str, name: str, flags: int = os.O_RDONLY) -> in
     raise HaopError(f"{path} is a symbolic link or not a regular file", hint=_NO_LINK)
 
 
-def folder(path: Path) -> None:
+def ensure_folder(path: Path) -> None:
     """Create a folder if it is missing.
 
     Raises:

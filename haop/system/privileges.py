@@ -57,7 +57,7 @@ class RunAs:
             set_group(before[1])
 
 
-def owner(path: Path) -> RunAs | None:
+def controlling_user(path: Path) -> RunAs | None:
     """Return the user, other than root, who can change or replace a path: the owner of it or of a parent folder."""
     for part in (*reversed(path.parents), path):
         with suppress(FileNotFoundError):
@@ -90,7 +90,7 @@ def become_owner(folder: Path, *more: Path) -> str | None:
     Raises:
         Refused: that user has no account, cannot run this haop, or does not own the files that haop created there.
     """
-    theirs = ((path, user) for path in (folder, *more) if (user := owner(path)))
+    theirs = ((path, user) for path in (folder, *more) if (user := controlling_user(path)))
     if os.geteuid() != 0 or not (first := next(theirs, None)):
         return None
     (path, user), where = first, shlex.quote(str(folder))
@@ -132,7 +132,7 @@ def require_trusted(folder: Path, *names: str) -> None:
         Refused: a file belongs to another user, or haop runs as root and other users can write there.
     """
     me = os.geteuid()
-    theirs = owner(folder) if me == 0 else None  # root acts for the folder's owner
+    theirs = controlling_user(folder) if me == 0 else None  # root acts for the folder's owner
     trusted = {0, me, theirs.uid if theirs else me}
     for path in (folder, *(folder / name for name in names)):
         with suppress(FileNotFoundError):
@@ -145,14 +145,14 @@ def require_trusted(folder: Path, *names: str) -> None:
     if me == 0 and not theirs:
         for part in filter(Path.exists, (*(folder / name for name in names), folder, *folder.parents)):
             status = part.stat()
-            if others_write(status) and not (status.st_mode & stat.S_ISVTX and part in folder.parents):
+            if is_writable_by_others(status) and not (status.st_mode & stat.S_ISVTX and part in folder.parents):
                 raise Refused(
                     f"other users can write to {part}, and haop as root would run their files",
                     hint=f"chmod go-w {shlex.quote(str(part))}",
                 )
 
 
-def others_write(status: os.stat_result) -> bool:
+def is_writable_by_others(status: os.stat_result) -> bool:
     """Return whether users other than the owner and root can write to the file.
 
     A group counts if it has other members.

@@ -175,7 +175,7 @@ def _terminate(child: "subprocess.Popen[str]", kind: type[BaseException] | None,
 
 
 @contextmanager
-def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str) -> Iterator[None]:
+def supervised(argv: Sequence[str], *, environment: Mapping[str, str], ready: str) -> Iterator[None]:
     """Run a program while the context is open, and restart it if it exits. It is killed if this process dies.
 
     Args:
@@ -215,7 +215,7 @@ def attached(argv: Sequence[str], *, environment: Mapping[str, str], ready: str)
             child.stdin.close()
 
 
-def hand_over(
+def run_in_terminal(
     argv: Sequence[str],
     *,
     environment: Mapping[str, str],

@@ -39,10 +39,10 @@ class Destination:
         """
         return self._argv("-O", action, "-o", f"ControlPath={control}", *flags)
 
-    def to_type(self, script: str) -> str:
+    def command_for_hint(self, script: str) -> str:
         """Return the ssh command that an operator can type to run `script` on the machine.
 
-        >>> Destination("ops@h1", 2222).to_type("docker version")
+        >>> Destination("ops@h1", 2222).command_for_hint("docker version")
         'ssh -p 2222 ops@h1 docker version'
         """
         return f"{shlex.join(('ssh', *self._port_flag(), self.login))} {script}"

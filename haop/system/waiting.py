@@ -92,11 +92,11 @@ def wait_for_call(call: Callable[[], T], *, deadline: float, waiting_for: str, p
 
 
 @contextmanager
-def meanwhile(act: Callable[[], object], pauses: Iterable[float], *, name: str) -> Iterator[None]:
+def repeat_in_background(act: Callable[[], object], pauses: Iterable[float], *, name: str) -> Iterator[None]:
     """Call `act` after each of these pauses, in seconds, in a separate thread, until this block ends.
 
     >>> acts = []
-    >>> with meanwhile(lambda: acts.append(1), [0.0, 3600.0], name="an example"):
+    >>> with repeat_in_background(lambda: acts.append(1), [0.0, 3600.0], name="an example"):
     ...     wait_until(lambda: acts, deadline=5, waiting_for="the first")
     [1]
     """
@@ -118,7 +118,7 @@ def meanwhile(act: Callable[[], object], pauses: Iterable[float], *, name: str) 
 
 
 @contextmanager
-def running(targets: Sequence[Callable[[], None]], stop: threading.Event) -> Iterator[None]:
+def running_threads(targets: Sequence[Callable[[], None]], stop: threading.Event) -> Iterator[None]:
     """Run each target in its own thread; at the end set `stop`, and join all threads."""
     threads = [threading.Thread(target=target, daemon=True) for target in targets]
     for thread in threads:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from haop.model.config.spec import ClusterSpec, Durability, slot_of
 from haop.model.finding import Finding, Severity, not_examined
-from haop.model.hint import Hint, for_each, superuser_sql
+from haop.model.hint import Hint, sql_for_each, superuser_sql
 from haop.unreplicated.survey import Own, Survey
 
 _MOST_NAMES = 10
@@ -35,7 +35,7 @@ def for_doctor(spec: ClusterSpec, found: Survey) -> Iterator[Finding]:
             severity=Severity.INFO,
             message=f"a failover that loses WAL loses changes that the publisher does not send again: {_listed(names)}",
             hint='set durability = "sync" in haop.toml, and in its database: '
-            + for_each("ALTER SUBSCRIPTION {0} SET (synchronous_commit = on)", names[:_MOST_NAMES]),
+            + sql_for_each("ALTER SUBSCRIPTION {0} SET (synchronous_commit = on)", names[:_MOST_NAMES]),
         )
     if names := [*found.objects.get("uncounted table", ())]:
         yield Finding(

@@ -17,7 +17,7 @@ def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, A
     Only a host with a node gets the superuser's password: it has it anyway.
     """
     login = Login(user=secrets.admin_user, password=secrets.admin_password, ca=Path("/etc/haop/ca.crt"))
-    common = {**login.parameters(), "options": session.options(session.superuser_settings(spec.postgres))}
+    common = {**login.parameters(), "options": session.libpq_options(session.superuser_settings(spec.postgres))}
     own = Settings(
         logins={
             node.name: {**common, "host": host.address, "port": node.port}

@@ -18,7 +18,7 @@ _REFRESH_DEFAULT = """UPDATE pg_database SET datcollversion = pg_database_collat
 _REFRESH = "UPDATE pg_collation SET collversion = pg_collation_actual_version(oid) WHERE oid = {}"
 
 
-def uses(cluster: Cluster, node: str, names: Sequence[str]) -> list[Collation]:
+def collations_in_use(cluster: Cluster, node: str, names: Sequence[str]) -> list[Collation]:
     """Return the collations that these databases use."""
     found = []
     for name in names:

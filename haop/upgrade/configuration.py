@@ -34,7 +34,7 @@ def needs_folder(opened: Project, *, is_ending: bool) -> bool:
     ) != current(opened.spec)
 
 
-def target(spec: ClusterSpec, version: int, image: str | None, bindir: str | None) -> Programs:
+def target_programs(spec: ClusterSpec, version: int, image: str | None, bindir: str | None) -> Programs:
     """Return the programs of the new version: those that the operator names, or the same kind as before.
 
     Raises:
@@ -76,13 +76,13 @@ def cluster_with(project: Project, programs: Programs) -> Cluster:
         Refused: `haop.toml` cannot be edited, or would not be valid.
     """
     try:
-        changed = loading.edited(project, Edit(CONFIG, partial(edited, programs=programs)))
+        changed = loading.with_edits(project, Edit(CONFIG, partial(config_with_programs, programs=programs)))
     except BadConfiguration as error:
         raise Refused(f"with PostgreSQL {programs.postgres}: {error.__cause__}") from error
     return Cluster.of(changed)
 
 
-def edited(text: str, programs: Programs) -> str:
+def config_with_programs(text: str, programs: Programs) -> str:
     """Return the text of a `haop.toml` with these programs. Pure.
 
     Raises:

@@ -79,7 +79,7 @@ class Conversion:
         for index in self.indexes:
             indexes.setdefault(index.database_oid, []).append(index.oid)
         return {
-            "HAOP_OPTIONS": session.options(session.restore_settings(self.old.project.spec.postgres)),
+            "HAOP_OPTIONS": session.libpq_options(session.restore_settings(self.old.project.spec.postgres)),
             "HAOP_INDEXES": json.dumps(indexes, separators=(",", ":")) if indexes else "",
             "HAOP_CONTENTS": query("upgrade/contents"),
             "HAOP_CTYPE": self.target.ctype or "",

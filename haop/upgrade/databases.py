@@ -9,7 +9,7 @@ import psycopg
 from haop.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed
 from haop.model.settings import OF_RESULTS
-from haop.postgres.connection import BoundedConnection, query, reason
+from haop.postgres.connection import BoundedConnection, error_summary, query
 
 _UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
 _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}
@@ -107,7 +107,7 @@ class Offer:
         return "; ".join(lacking)
 
 
-def examine(cluster: Cluster) -> Source:
+def examine_primary(cluster: Cluster) -> Source:
     """Return the facts about the primary that an upgrade needs, such as each database's extensions and collations."""
     extensions: dict[tuple[str, str], list[str]] = {}
     collations: list[Collation] = []
@@ -158,7 +158,7 @@ def analyse(cluster: Cluster, say: Callable[[str], None], *, rough: bool = False
             except psycopg.Error as error:  # as of a function in an index
                 if link.closed:
                     raise
-                warnings.append(f"ANALYZE failed for the table {table} of the database {name}: {reason(error)}")
+                warnings.append(f"ANALYZE failed for the table {table} of the database {name}: {error_summary(error)}")
     return warnings
 
 

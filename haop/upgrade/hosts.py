@@ -24,7 +24,7 @@ def all_answering(cluster: Cluster) -> Iterator[None]:
         raise Refused(f"an upgrade needs every host, but {error.message}", hint=error.hint) from error
 
 
-def source(cluster: Cluster, primary: str, name: str) -> Containers:
+def image_source(cluster: Cluster, primary: str, name: str) -> Containers:
     """Return the Docker engine from which all hosts get the image of this name.
 
     That is a node's host that has it from a registry; else this machine, or a node's host, that has it. The primary's

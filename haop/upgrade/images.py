@@ -36,7 +36,7 @@ class Tag:
     name: str
 
 
-def newest(
+def pull_newest(
     containers: "Containers", name: str, progress: Progress, *, may_pull: bool, platform: str | None = None
 ) -> Image:
     """Pull an image; a tag that was on this machine keeps its image.
@@ -58,12 +58,12 @@ def newest(
     return _pulled(containers, name, progress, platform)
 
 
-def successor(containers: "Containers", pinned: str, progress: Progress, platform: str | None = None) -> Image:
+def newest_for_pinned(containers: "Containers", pinned: str, progress: Progress, platform: str | None = None) -> Image:
     """Return the registry's current image for the tag of a pinned image, named with tag and digest."""
     from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
     from haop.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
 
-    own = newest(containers, pinned, progress, may_pull=False, platform=platform)
+    own = pull_newest(containers, pinned, progress, may_pull=False, platform=platform)
     if not (tag := tag_of(pinned)):
         remark = f"the image {pinned} has no tag, so haop cannot look for a newer one; name it: haop upgrade --image"
         return replace(own, remark=remark)

@@ -56,7 +56,7 @@ def upgrade(conversion: Conversion, progress: Progress, *, update_extensions: bo
     Raises:
         HaopError: a step failed. Until the new primary starts, the cluster returns to the old version by itself.
     """
-    conversion = rehearsal.renewed(conversion, progress)
+    conversion = rehearsal.refreshed_conversion(conversion, progress)
     old, new = conversion.old, conversion.new
     begun = UpgradeRecord(
         phase=Phase.SWITCHING,
@@ -139,7 +139,7 @@ def _switch(conversion: Conversion, begun: UpgradeRecord, progress: Progress) ->
                 clone.until("following")
                 _catch_up(old, node)
         running.enter_context(guard_hold.hold(old.project))
-        if rehearsal.whole_primary(old) != node:
+        if rehearsal.require_healthy_primary(old) != node:
             raise HaopError("the primary has changed meanwhile")
         with progress.step("checkpoint; the clone catches up"):
             records.write(old.project, begun, Phase.SWITCHING)
@@ -198,7 +198,7 @@ def _catch_up(cluster: Cluster, node: str) -> None:
 def _configure(cluster: Cluster, primary: str, progress: Progress) -> None:
     """Give `haop.toml`, `stack/` and the primary's container the cluster's programs. No node runs."""
     apply(cluster, progress, {primary: cluster.engine.services()[primary]})
-    data_version.remember(cluster.project)
+    data_version.write(cluster.project)
     TRENDS.remove(cluster.project)
     for feature in features():
         feature.forget_timelines(cluster)
@@ -247,7 +247,7 @@ def complete(cluster: Cluster, progress: Progress) -> Result:
     return Result(cluster, assessment, warnings)
 
 
-def loss(cluster: Cluster, begun: UpgradeRecord) -> str | None:
+def lost_writes(cluster: Cluster, begun: UpgradeRecord) -> str | None:
     """Describe the writes that a return to the old version would lose; None if the new version has never run."""
     if not begun.started_at:
         return None

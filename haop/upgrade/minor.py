@@ -11,7 +11,7 @@ from haop.docker import base_image
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
-from haop.model.server import version
+from haop.model.server import format_version
 from haop.operations import desired_configuration, render, restart, status, switchover, up
 from haop.postgres.connection import connected
 from haop.project import config_file
@@ -23,7 +23,7 @@ from haop.upgrade import collations, configuration, databases, hosts, images, jo
 from haop.upgrade.conversion import Conversion, Target
 from haop.upgrade.databases import Collation, Offer
 from haop.upgrade.records import Programs
-from haop.upgrade.rehearsal import whole_primary
+from haop.upgrade.rehearsal import require_healthy_primary
 
 _BUILD = """SELECT current_setting('server_version_num')::int, version(), setting
     FROM pg_config WHERE name = 'BINDIR'"""
@@ -39,7 +39,7 @@ class Build:
     image: str | None  # its ID; over hosts, that of the base image
 
     def __str__(self) -> str:
-        return f"{version(self.number)} ({self.image[:19] if self.image else self.bindir})"
+        return f"{format_version(self.number)} ({self.image[:19] if self.image else self.bindir})"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,7 +90,7 @@ class Plan:
             | {"indexes": [*use.indexes]}
             for use, there in self.changed
         ]
-        steps = {"method": "rolling", "version": version(self.build.number), "image_id": self.build.image}
+        steps = {"method": "rolling", "version": format_version(self.build.number), "image_id": self.build.image}
         return None if self.is_empty else {**steps, "restart": [*self.outdated], "collations": changes}
 
     def lines(self) -> Iterator[str]:
@@ -145,7 +145,7 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
             hint=Hint("name the former programs in haop.toml; haop up; then upgrade with --image or --bindir", "up"),
         )
     cluster.runtime.check(cluster.settings())
-    new, primary = configuration.cluster_with(cluster.project, after), whole_primary(cluster)
+    new, primary = configuration.cluster_with(cluster.project, after), require_healthy_primary(cluster)
     pending = records.read_minor(cluster.project)
     choice = _Choice(new, new)
     with command_lock.released_for_images(cluster.project):
@@ -154,7 +154,7 @@ def _plan(cluster: Cluster, after: Programs, progress: Progress) -> Plan:
         jobs.get_programs(choice.tried, progress)
     new, image, base = choice.new, choice.image, choice.base
     names = sessions.database_names(cluster)
-    uses = {node.name: collations.uses(cluster, node.name, names) for node in cluster.project.spec.nodes}
+    uses = {node.name: collations.collations_in_use(cluster, node.name, names) for node in cluster.project.spec.nodes}
     offer = _examine(cluster, choice.tried, primary, progress)
     there = {(each.provider, each.locale): found for each, found in offer.changed_collations}
 
@@ -223,12 +223,12 @@ def _choose_image(old: Cluster, new: Cluster, primary: str, progress: Progress, 
         return configuration.cluster_with(old.project, replace(configuration.current(new.project.spec), image=image))
 
     name, over_hosts = node_image(new.project.spec), bool(new.project.spec.hosts)
-    origin = hosts.source(old, primary, name) if over_hosts else old.runtime.containers(primary)
+    origin = hosts.image_source(old, primary, name) if over_hosts else old.runtime.containers(primary)
     platform = new.project.spec.compose.platform
     if "@" in name and name == node_image(old.project.spec) and may_pull:
-        image = images.successor(origin, name, progress, platform)
+        image = images.newest_for_pinned(origin, name, progress, platform)
     else:
-        image = images.newest(origin, name, progress, may_pull=may_pull, platform=platform)
+        image = images.pull_newest(origin, name, progress, may_pull=may_pull, platform=platform)
     if over_hosts and image.id.removeprefix("sha256:").startswith(name.removeprefix("sha256:")):
         image = replace(image, name=image.own_name)
     new = new if image.name == name else named(image.name)
@@ -246,7 +246,7 @@ def _examine(old: Cluster, new: Cluster, node: str, progress: Progress) -> Offer
     if old.runtime.tls != new.runtime.tls:
         which = "no TLS, but the old ones have" if old.runtime.tls else "TLS, but the old ones have not"
         raise Refused(f"the new programs have {which}", hint="name a build like the old one: --bindir")
-    source = databases.examine(old)
+    source = databases.examine_primary(old)
     target = Target(configuration.current(new.project.spec), by_dump=True)  # a dump needs no old programs
     trial = Conversion(old=new, new=new, node=node, source=source, target=target)
     hint = "choose programs that have what the cluster uses"

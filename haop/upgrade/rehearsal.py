@@ -11,7 +11,7 @@ from haop.engines.base import Upgradable
 from haop.engines.nodes import observe_after_stall
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
-from haop.model.hint import for_each, only_up, tablespace_removal
+from haop.model.hint import only_up, sql_for_each, tablespace_removal
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
 from haop.operations import render, up
@@ -103,7 +103,7 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
         NoPrimary: the cluster is not whole.
     """
     after, by_dump = target.programs, target.by_dump
-    new, node = configuration.cluster_with(old.project, after), whole_primary(old)
+    new, node = configuration.cluster_with(old.project, after), require_healthy_primary(old)
     with command_lock.released_for_images(old.project):
         if isinstance(old.engine, Upgradable):  # the nodes may run the image of an earlier haop
             old.engine.prepare_upgrade(progress)
@@ -111,7 +111,7 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     folder.require_mounted(old)
     up.require_startable(new)
     render.check(new.project, new.stack())  # only an emergency moves edited files away
-    source = databases.examine(old)
+    source = databases.examine_primary(old)
     _require_convertible(old, new, source, target)
     dependents = _dependents(old, target, progress)
     indexes = [each for each in dependents if each.kind == "index" and not by_dump]
@@ -148,7 +148,7 @@ def rehearse(old: Cluster, target: Target, progress: Progress) -> Plan:
     )
 
 
-def renewed(conversion: Conversion, progress: Progress) -> Conversion:
+def refreshed_conversion(conversion: Conversion, progress: Progress) -> Conversion:
     """Return the conversion with the current primary and indexes; the guard may have acted since the rehearsal.
 
     Raises:
@@ -159,12 +159,14 @@ def renewed(conversion: Conversion, progress: Progress) -> Conversion:
         with suppress(DeadlineExceeded):
             wait_until(lambda: _is_whole(old), deadline=_REJOIN_SECONDS, pause=0.2, waiting_for="the standbys")
     found = [] if conversion.target.by_dump else _dependents(old, conversion.target, progress)
-    return replace(conversion, node=whole_primary(old), indexes=[each for each in found if each.kind == "index"])
+    return replace(
+        conversion, node=require_healthy_primary(old), indexes=[each for each in found if each.kind == "index"]
+    )
 
 
 def _is_whole(cluster: Cluster) -> bool:
-    with suppress(HaopError):  # after the wait, `whole_primary` raises it again
-        return bool(whole_primary(cluster))
+    with suppress(HaopError):  # after the wait, `require_healthy_primary` raises it again
+        return bool(require_healthy_primary(cluster))
     return False
 
 
@@ -183,7 +185,7 @@ def _remedy(conversion: Conversion, error: StepFailed) -> str:
     return f"{fix}, then repeat it" if conversion.target.by_dump else f"{fix}; or try: {_by_dump(conversion)}"
 
 
-def whole_primary(cluster: Cluster) -> str:
+def require_healthy_primary(cluster: Cluster) -> str:
     """Return the primary's name, after checking that every other node streams from it.
 
     Raises:
@@ -236,7 +238,7 @@ def _require_convertible(old: Cluster, new: Cluster, source: Source, target: Tar
     if target.ctype and not source.ascii_ctype:
         raise Refused("--ctype: no database in UTF-8 has LC_CTYPE C", hint="omit --ctype")
     if source.closed:  # pg_dumpall would leave it out without a word
-        hint = "drop it, or open it: " + for_each("ALTER DATABASE {0} ALLOW_CONNECTIONS true", source.closed[:1])
+        hint = "drop it, or open it: " + sql_for_each("ALTER DATABASE {0} ALLOW_CONNECTIONS true", source.closed[:1])
         raise Refused(f"the database {source.closed[0]} allows no connections, so it cannot be copied", hint=hint)
 
 

@@ -107,7 +107,7 @@ def state_after_interruption(before: Cluster) -> str:
 
 
 def _target(cluster: Cluster, request: Request, to: int) -> Target:
-    programs = configuration.target(cluster.project.spec, to, request.image, request.bindir)
+    programs = configuration.target_programs(cluster.project.spec, to, request.image, request.bindir)
     return Target(programs, by_dump=request.by_dump, ctype=request.ctype)
 
 
@@ -175,7 +175,7 @@ def _back(cluster: Cluster, begun: UpgradeRecord | None, operator: Operator, pro
         return Outcome(f"the cluster has returned to PostgreSQL {version} already", {"postgres": version})
     if not begun or begun.phase is Phase.FINISHING:
         raise Refused("no data of an older version are kept", hint="see the state of the cluster: haop status")
-    if (lost := major.loss(cluster, begun)) and begun.phase is not Phase.RETURNING:
+    if (lost := major.lost_writes(cluster, begun)) and begun.phase is not Phase.RETURNING:
         kept = f"{begun.data(new=True)} are kept until haop upgrade --finish"
         operator.tell([f"this loses {lost}", kept, *records.for_follower(cluster.project)])
         operator.confirm(f"Return to {begun.data(new=False)}?")

@@ -28,7 +28,7 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
 
 
 def _running(project: Project, summary: str) -> Finding | None:
-    if (holder := locks.command(project)) and holder["command"] == "upgrade":
+    if (holder := locks.command_record(project)) and holder["command"] == "upgrade":
         return Finding(code="upgrade-running", severity=Severity.INFO, message=f"{summary} is running")
     return None
 

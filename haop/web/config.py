@@ -18,7 +18,7 @@ from haop.model.config.table import SpecError, Table
 from haop.model.service import HealthCheck, Service, Volume
 from haop.pooler.config import PORT as POOLER_PORT
 from haop.pooler.config import Pooler
-from haop.system.files import built, shipped
+from haop.system.files import built_image_tag, shipped
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PLACEHOLDER = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))")
@@ -120,7 +120,7 @@ class Web(Sidecar):
         demo = {} if self.image or self.build else _demo()
         return Service(
             name=self.name,
-            image=built("haop-demo", *demo.values()) if demo else self.image,
+            image=built_image_tag("haop-demo", *demo.values()) if demo else self.image,
             build=None if self.image else build,
             command=self.command,
             port=self.port,
@@ -199,7 +199,7 @@ class Redis(Sidecar):
         return made if enabled else None
 
     @classmethod
-    def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self:
+    def default_for_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self:
         """Return the table for a new cluster, with Redis's default port or the next free port."""
         return cls(port=free_port(PORT))
 

@@ -122,7 +122,7 @@ def await_archived(cluster: Cluster) -> None:
     """Wait until the archive has all WAL that the primary has flushed."""
     primary = support.primary_of(cluster)
     with connected(cluster.runtime.endpoint(primary), cluster.accounts.admin) as link:
-        last = replication.flushed(link)
+        last = replication.flush_lsn(link)
         wait_until(
             lambda: replication.has_sent(link, ARCHIVE, last), deadline=60, waiting_for="the archive to have all WAL"
         )

@@ -171,7 +171,7 @@ def test_commit_that_a_restore_has_undone(shared, haop):
 
 
 def test_older_script_is_refused_until_up(shared, haop):
-    files = applied.of_folder(shared.project.stack)
+    files = applied.read_folder(shared.project.stack)
     older = {**files, "backup.sh": files["backup.sh"].replace(b"| records |", b"|")}
     applied.publish(shared.project.dot_haop / "applied/stack", older)
     arguments = ("restore", "--dry-run", "--before", insert(shared, 80))

@@ -82,7 +82,7 @@ def test_standby_caught_up_with_the_archive_is_promoted(shared: Cluster, switche
 
 def _flushed(cluster: Cluster, node: str) -> Lsn:
     with connected(cluster.runtime.endpoint(node), cluster.accounts.admin) as link:
-        return replication.flushed(link)
+        return replication.flush_lsn(link)
 
 
 def test_a_commit_waits_for_the_archive(shared: Cluster) -> None:

@@ -73,7 +73,7 @@ def test_dsn_refuses_what_is_not_declared(haop: Haop, folder: Path) -> None:
 
 def test_move_keeps_the_declarations_and_their_passwords(folder: Path) -> None:
     old = Cluster.of(load(project(folder, WIKI + REPORTS)))
-    files, _ = moved.files(old.project, folder / "new", InitOptions())
+    files, _ = moved.project_files(old.project, folder / "new", InitOptions())
     new = ClusterSpec.from_toml(tomllib.loads(files["haop.toml"]))
     assert (new.all_databases, new.roles) == (old.project.spec.all_databases, ("wiki", "re-ports"))
     assert env_file.values(PASSWORDS).items() <= env_file.values(files[".env"]).items()

@@ -97,7 +97,7 @@ def projects(folder: Path, no_docker: None, monkeypatch: pytest.MonkeyPatch) -> 
         for method in ("create", "start"):
             monkeypatch.setattr(runtime_class, method, starts_nothing)
     monkeypatch.setattr(time, "sleep", interrupted)
-    monkeypatch.setattr(priority, "raised", starts_nothing)  # the first step of a guard
+    monkeypatch.setattr(priority, "raise_priority", starts_nothing)  # the first step of a guard
     monkeypatch.setattr(console, "start_following", lambda: None)  # the test runner's stream has no file descriptor
     # Only psql interprets psql's arguments.
     monkeypatch.setattr(psql, "hand_over", lambda *_arguments, **_words: 2)

@@ -29,7 +29,7 @@ from haop.system.programs import spawn
 from haop.project import load
 
 project = load(Path(sys.argv[1]))
-with locks.held(project, "up"):
+with locks.hold_project(project, "up"):
     print(spawn(("sleep", "60"), log=Path("/dev/null")), flush=True)
     sys.stdin.read()
 """
@@ -44,7 +44,7 @@ from haop.project import load
 project, inside, entered = load(Path(sys.argv[1])), Path(sys.argv[2]), 0
 for _ in range(300):
     try:
-        with locks.held(project, "up"):
+        with locks.hold_project(project, "up"):
             os.close(os.open(inside, os.O_CREAT | os.O_EXCL))
             inside.unlink()
             entered += 1
@@ -60,7 +60,7 @@ from haop.project import locks
 from haop.project import load
 
 try:
-    with locks.held(load(Path(sys.argv[1])), "up"):
+    with locks.hold_project(load(Path(sys.argv[1])), "up"):
         print("held")
 except Refused as error:
     print(error.message)
@@ -127,8 +127,8 @@ def test_lock_of_a_killed_command_is_released_and_not_inherited(haop: Haop, shop
 
 
 def test_lock_is_reentrant(shop: Cluster) -> None:
-    with locks.held(shop.project, "demo"):
-        with locks.held(shop.project, "up"):
+    with locks.hold_project(shop.project, "demo"):
+        with locks.hold_project(shop.project, "up"):
             pass
         found = locks._read_holder(shop.project.dot_haop / "lock")
         assert found
@@ -192,7 +192,7 @@ def unfinished(shop: Cluster) -> list[tuple[str, str]]:
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("lock", [lambda project: locks.held(project, "drill"), guard_hold.guard_may_act])
+@pytest.mark.parametrize("lock", [lambda project: locks.hold_project(project, "drill"), guard_hold.guard_may_act])
 def test_operation_is_in_progress_while_its_process_holds_a_lock(shop: Cluster, lock: Any) -> None:
     with lock(shop.project):
         intent.begin(shop.project, "switchover", "db1")

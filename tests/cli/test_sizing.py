@@ -11,7 +11,7 @@ import pytest
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
-from haop.model.config.sizing import Machine, for_machine
+from haop.model.config.sizing import Machine, settings_for_machine
 from haop.operations import sizing
 from haop.operations.init import InitOptions, initialise, specification
 from haop.project import Project, load
@@ -45,7 +45,7 @@ def edited(project: Project, old: str, new: str) -> Project:
     ],
 )
 def test_nodes_share_the_machine(machine: Machine, nodes: int, expected: str) -> None:
-    assert " ".join(for_machine(machine, nodes).values()) == expected
+    assert " ".join(settings_for_machine(machine, nodes).values()) == expected
 
 
 def test_init_says_what_it_sized_and_the_servers_get_it(project: Project) -> None:
@@ -83,9 +83,11 @@ def test_hosts_are_asked_for_memory_and_disk_and_a_silent_one_gives_no_sizing(pr
     monkeypatch.setattr("haop.docker.engine.connect", connect)
     monkeypatch.setattr(sizing, "_free_disk", lambda root: disks.get(root.name))
     sized = {"shared_buffers": "1536MB", "max_wal_size": "2GB", "max_slot_wal_keep_size": "8GB"}
-    assert for_machine(sizing.measure(spec, project.root), 4) == sized, "h1 has two nodes, h3 the smallest disk"
+    assert settings_for_machine(sizing.measure(spec, project.root), 4) == sized, (
+        "h1 has two nodes, h3 the smallest disk"
+    )
     del disks["h2"]
-    assert for_machine(sizing.measure(spec, project.root), 4) == {"shared_buffers": "1536MB"}
+    assert settings_for_machine(sizing.measure(spec, project.root), 4) == {"shared_buffers": "1536MB"}
 
 
 def test_disk_of_a_host_is_asked_for_over_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -246,7 +246,7 @@ def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: 
         (data / "18" / "haop" / "standby.signal").unlink()
         assert_down_keeps_data(haop, project, name, str(data))
         assert (data / "18" / "haop" / "PG_VERSION").read_text().strip() == "18"
-        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [facts.NOTE]
+        assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [facts.MOVED_NOTE]
 
 
 def test_adopt_keeps_a_logical_slot_that_is_being_read(haop: Haop, folder: Path) -> None:

@@ -160,7 +160,7 @@ def test_failure_and_kill_end_in_the_old_database(haop, folder, old, monkeypatch
 
 def test_dump_is_not_used_if_the_old_server_ran_since(haop, folder, old):
     name, port = old
-    interrupt(("-C", folder, *command(name, folder), "--yes"), "after haop.adoption.adopt._restore")
+    interrupt(("-C", folder, *command(name, folder), "--yes"), "after haop.adoption.adopt._dump_and_restore")
     docker("start", name)
     await_server(name)
     psql(name, "INSERT INTO orders (note) VALUES ('late')")

@@ -13,7 +13,7 @@ from tests.failure_points import fail
 pytestmark = pytest.mark.timeout(1200)
 
 RUNS = "the database runs again, in "
-_HELPER = "before haop.adoption.container.OldContainerClient._in_volume"
+_HELPER = "before haop.adoption.container.OldContainerClient._run_in_volume"
 
 
 class Shop(Stack):

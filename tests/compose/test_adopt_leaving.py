@@ -6,7 +6,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from haop.adoption.facts import NOTE
+from haop.adoption.facts import MOVED_NOTE
 from haop.system.waiting import wait_until
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, try_docker
@@ -24,7 +24,7 @@ def start_copy(stack, name, rows):
     """Copy the volume, run the commands of its note, and write there. Returns their output."""
     copy(stack, name)
     folder, new = stack.folder / name, f"{stack.name}-{name}"
-    (note,) = folder.rglob(NOTE)
+    (note,) = folder.rglob(MOVED_NOTE)
     commands = "\n".join(re.findall(r"(?m)^    (.*)", note.read_text()))
     try:
         output = subprocess.check_output(
@@ -52,11 +52,11 @@ def test_note_starts_a_copy_of_each_role_and_a_reader_is_left_alone(haop, folder
     with stack.running():
         done = stack.adopt(haop)
         assert (done.code, "volume-readers" in done.out) == (0, True), done
-        (folder / "pg" / NOTE).write_text("of an earlier release")
+        (folder / "pg" / MOVED_NOTE).write_text("of an earlier release")
         config = stack.project / "haop.toml"
         config.write_text(re.sub(r'(?m)^durability = "\w+"', 'durability = "sync"', config.read_text()))
         succeed(haop, "up", "--yes")
-        assert "docker run" in (folder / "pg" / NOTE).read_text()
+        assert "docker run" in (folder / "pg" / MOVED_NOTE).read_text()
 
         succeed(haop, "guard", "pause")
         stack.cluster.runtime.stop("db1")

@@ -2,7 +2,7 @@
 
 import json
 
-from haop.adoption import proof, rules
+from haop.adoption import rules, verification
 from haop.system.waiting import wait_until
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, inspect, leftovers
@@ -115,7 +115,7 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         stack.edit("    tmpfs: [/etc/haop/endpoint/.haproxy]\n", "")
         stack.compose("up", "--detach", "--wait")
 
-        verify, carried, others = proof.verify, rules.carried_settings, []
+        verify, carried, others = verification.verify, rules.carried_settings, []
 
         def verify_after_another_client(*arguments):
             def reaches_endpoint():
@@ -127,7 +127,7 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
 
         with monkeypatch.context() as patch:
             patch.setattr(rules, "carried_settings", lambda *given, **named: ({}, carried(*given, **named)[1]))
-            patch.setattr(proof, "verify", verify_after_another_client)
+            patch.setattr(verification, "verify", verify_after_another_client)
             undone = stack.adopt(haop)
         assert (undone.code, "other settings: " in undone.err, "work_mem" in undone.err) == (1, True, True), undone
         assert "timeout expired" in others[0].stderr

@@ -20,7 +20,7 @@ from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import run_inside
 from haop.docker.files import ContainerFiles
 from haop.errors import HaopError
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from tests import support
 from tests.conftest import Haop, require_compose
 
@@ -51,7 +51,7 @@ def test_write_through_docker_follows_no_symlink_in_a_volume(shop: Cluster, monk
     monkeypatch.setattr(ContainerFiles, "host_volume", lambda *_: None)
     containers, volume = (
         support.containers(shop).stack.containers,
-        PurePosixPath(layout(shop.project.spec.postgres).mount),
+        PurePosixPath(image_layout(shop.project.spec.postgres).mount),
     )
     containers.execute("db2", "ln", "-s", "/etc", str(volume / "planted"))
     aim, room = volume / "planted" / "forged", volume / "planted" / "room"

@@ -12,7 +12,7 @@ from haop.docker.compose import build
 from haop.docker.containers import Containers
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
-from haop.system.files import built, shipped
+from haop.system.files import built_image_tag, shipped
 from haop.system.waiting import wait_until
 from tests.compose.test_current_engine import DOCKERD, IMAGE, PATH, STACK, UNPACKED, require_engine
 from tests.hosts import lab
@@ -57,7 +57,7 @@ class Shop:
 def built_here(name):
     """The host has no network for a build."""
     recipe = shipped("compose") / name
-    image = built(f"haop-{name}", recipe / "Dockerfile", base=IMAGE)
+    image = built_image_tag(f"haop-{name}", recipe / "Dockerfile", base=IMAGE)
     if not Containers("", None).has_image(image):
         build(image, recipe, {"BASE": IMAGE}, print)
     return image

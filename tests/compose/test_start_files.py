@@ -38,10 +38,10 @@ def test_lines_go_where_most_starts_read_them(tmp_path, started, script, *, file
     files = [str(tmp_path / name) for name in started.split()]
     project = ComposeProject(name="shop", folder=str(tmp_path), files=files)
     lines = Override(project=project, service="db", file="", copy=None, text=rendered())
-    chosen = override_placement.choose(lines, project, "shop_data", tmp_path / "shop-ha", may_create=True)
-    assert (Path(chosen.lines.file).name, chosen.command) == (file, f"docker compose {options}up --detach")
+    chosen = override_placement.choose_file(lines, project, "shop_data", tmp_path / "shop-ha", may_create=True)
+    assert (Path(chosen.override.file).name, chosen.command) == (file, f"docker compose {options}up --detach")
     assert bool(chosen.remarks) == is_remarked
-    assert ("---" in chosen.lines.text) == bool(chosen.lines.copy) == (file in FILES)
+    assert ("---" in chosen.override.text) == bool(chosen.override.copy) == (file in FILES)
 
 
 def test_a_repair_replaces_lines_that_extend_a_lost_file(tmp_path):

@@ -323,7 +323,7 @@ def test_command_waits_for_an_endpoint_that_stalls(shop):
     (server,) = (each for each in support.local(shop).data.process("endpoint").children() if each.name() == "haproxy")
     server.suspend()
     threading.Timer(7, server.resume).start()  # longer than the two logins of one check
-    with locks.held(shop.project, "up"):
+    with locks.hold_project(shop.project, "up"):
         assert "endpoint-refused" not in codes(shop)
 
 

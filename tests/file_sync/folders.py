@@ -16,7 +16,7 @@ from tempfile import mkdtemp
 import pytest
 
 from haop.file_sync import container_mounts, rsync, sender, sync_status
-from haop.file_sync.protocol import Inherited, Module, SourceDaemon, SyncTask
+from haop.file_sync.protocol import InheritedFiles, RsyncModule, SourceDaemon, SyncTask
 from haop.file_sync.receiver import Receiver
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.store import Store
@@ -44,7 +44,7 @@ class Folders:
     def copy(self, *, exclude=(), hidden=(), inherited=None, is_last=False, later=0):
         theirs = mounted(self.source, hidden)
         modules = {".": None, "./data/uploads": None}
-        modules |= {each.name: Module(index=index, hidden=each.hidden) for index, each in enumerate(theirs)}
+        modules |= {each.name: RsyncModule(index=index, hidden=each.hidden) for index, each in enumerate(theirs)}
         task = SyncTask(
             host="",
             port=0,
@@ -72,7 +72,7 @@ class Folders:
         self.complete(**options)
         time.sleep(0.02)  # the kernel's times of files are coarse
         self.source, self.follower = self.follower, self.source
-        return Inherited.of(self.folder)
+        return InheritedFiles.of(self.folder)
 
     @contextmanager
     def daemon(self, places):

@@ -12,7 +12,7 @@ import pytest
 from haop.application import compose_project, data_mounts, declared, mount_limits, without_override
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.application.compose_project import ComposeProject
-from haop.application.declared import PROJECT, Site
+from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.images import ServiceImage
 from haop.application.override import Override
 from haop.application.relocation import with_paths_in
@@ -23,7 +23,7 @@ from haop.file_sync.sizes import Size
 from haop.file_sync.survey import Survey
 from haop.follow import promotion_plan
 from haop.follow.application import coverage, running_services
-from haop.follow.files import specification
+from haop.follow.project_files import parse_spec
 from haop.model.application_report import Image, RunningService, ServicesReport
 from haop.monitoring.alerts import alert_of
 from haop.state.core.pairing import Stage
@@ -64,7 +64,7 @@ volumes:
 @pytest.fixture(scope="module", autouse=True)
 def _without_engine():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(mount_limits, "_ask_docker", lambda: ("/docker", []))
+        patch.setattr(mount_limits, "_docker_root_and_volumes", lambda: ("/docker", []))
         yield
 
 
@@ -73,7 +73,7 @@ def source(tmp_path_factory):
     lines = written(tmp_path_factory.mktemp("first") / "shop", COMPOSE)
     Path(lines.project.folder, "linked").symlink_to("../disk")
     stack = without_override.declarations(lines)
-    places, omitted = data_mounts.find(stack, Site.of(lines.project), limits_of(lines), [])
+    places, omitted = data_mounts.classify_mounts(stack, ComposeLocation.of(lines.project), limits_of(lines), [])
     return lines, Survey(project=stack.project, places=places, omitted=omitted, operator=4321)
 
 
@@ -88,7 +88,7 @@ def limits_of(lines):
     folder = lines.project.folder
     taken = AdoptedVolume(volume=f"{folder}/data/postgres", mount="/var/lib/postgresql/data", before=".", after="haop")
     record = AdoptionRecord(container="db", id="1", taken=taken, accounts=(), undo=(), override=lines)
-    return survey.limits(Path(folder, "shop-ha"), specification(CONFIG.replace("FOLDER", folder)), record)
+    return survey.limits(Path(folder, "shop-ha"), parse_spec(CONFIG.replace("FOLDER", folder)), record)
 
 
 def lines_in(folder, source):
@@ -102,7 +102,7 @@ def planned(source, folder, *, exclude=(), earlier=None, shares_engine=False, ad
 
     lines, found = lines_in(folder, source), replace(source[1], **changes)
     options = {"exclude": exclude, "earlier": earlier, "shares_engine": shares_engine, "adds_mounts": adds_mounts}
-    return plan.make(found, lines, limits_of(lines), measure, **options)
+    return plan.plan_sync(found, lines, limits_of(lines), measure, **options)
 
 
 def locations(made):
@@ -212,7 +212,7 @@ def test_a_repeat_takes_the_path_that_the_followers_own_file_names(source, tmp_p
     made, lines = planned(source, folder), lines_in(folder, source)
     written(folder, COMPOSE.replace("../media", "../other"))
     with pytest.raises(HaopError, match=r"web would mount .*/other"):
-        plan.verify(made, lines, limits_of(lines))
+        plan.verify_mounts(made, lines, limits_of(lines))
     again = planned(source, folder, earlier=made.record)
     assert [line.rpartition("/")[2] for line in plan.describe(again) if line.startswith("new:")] == ["other"]
 
@@ -221,7 +221,7 @@ def test_a_volume_that_is_neither_copied_nor_excluded_is_a_finding(source, tmp_p
     found = replace(source[1], places=[each for each in source[1].places if each.mount.name == "fixed"])
 
     def codes(record, *exclude):
-        return [each.code for each in coverage.of_mounts(found, record, exclude, "")]
+        return [each.code for each in coverage.mount_findings(found, record, exclude, "")]
 
     without = planned(source, tmp_path, exclude=("fixed",)).record
     assert codes(planned(source, tmp_path).record) == codes(without, "fixed") == []
@@ -234,7 +234,7 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
     record = planned(source, tmp_path, exclude=("fixed",)).record
     project, own = Mock(records=tmp_path), Mock(stage=Stage.FOLLOWER, peer="first")
     SYNCED_MOUNTS.write(tmp_path, record)
-    monkeypatch.setattr(coverage.synced_mounts, "active", Mock(return_value=record))
+    monkeypatch.setattr(coverage.synced_mounts, "read_if_enabled", Mock(return_value=record))
     monkeypatch.setattr(survey, "examine", Mock(return_value=found))
     monkeypatch.setattr(coverage, "override_of", Mock(return_value=source[0]))
     monkeypatch.setattr(coverage.Containers, "has_image", lambda _self, name: name == "old")
@@ -242,9 +242,9 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
     volume, image = (each.message for each in coverage.findings(project, own))
     assert volume.endswith("does not copy: fixed")
     assert "pull or build: shop-new;" in image
-    assert [*promotion_plan.lacking(project, own, can_wait=False)] == [volume, image]
+    assert [*promotion_plan.describe_missing(project, own, can_wait=False)] == [volume, image]
     with pytest.raises(Refused, match="does not copy: fixed"):
-        list(promotion_plan.lacking(project, own, can_wait=True))
+        list(promotion_plan.describe_missing(project, own, can_wait=True))
 
 
 def test_only_files_adds_a_place(source, tmp_path):
@@ -260,12 +260,12 @@ def test_a_new_volume_raises_an_alert_and_an_anonymous_one_is_named(source, tmp_
     image = Image(name="web", id="", fingerprint="", published=())
     report = ServicesReport(term=0, services=(RunningService(name="web", image=image, uncopied=mounts),))
     running_services.write_own(tmp_path, report)
-    running_services.receive(tmp_path, report)
-    monkeypatch.setattr(coverage.synced_mounts, "active", Mock(return_value=planned(source, tmp_path).record))
+    running_services.store_source(tmp_path, report)
+    monkeypatch.setattr(coverage.synced_mounts, "read_if_enabled", Mock(return_value=planned(source, tmp_path).record))
     monkeypatch.setattr(coverage, "override_of", Mock(return_value=source[0]))
     monkeypatch.setattr(coverage, "link_of", Mock(return_value=Mock(exclude=("cache",))))
     monkeypatch.setattr(survey, "examine", Mock(return_value=source[1]))
 
-    (found,) = coverage.new_volumes(Mock(records=tmp_path), Mock(term=0))
+    (found,) = coverage.new_volume_findings(Mock(records=tmp_path), Mock(term=0))
     assert (found.message.rpartition(": ")[2], alert_of(found).name) == ("new", "HaopFilesNotCopied")
-    assert coverage.uncopyable(Mock(records=tmp_path)) == ["../token", "/6 of web", "/anonymous of web"]
+    assert coverage.unsyncable_mounts(Mock(records=tmp_path)) == ["../token", "/6 of web", "/anonymous of web"]

@@ -16,7 +16,7 @@ from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan, unpairing
 from haop.follow.application import lease
 from haop.follow.feature import FEATURE
-from haop.follow.promotion_plan import Plan, Way
+from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.follow.records import CONSENT_TO_START, Consent
 from haop.state import declarations, directory
 from haop.state.core import pairing
@@ -83,7 +83,7 @@ def docker(monkeypatch):
 def project(tmp_path, monkeypatch, docker):
     for module in (services, stopping, promotion_plan):
         monkeypatch.setattr(module, "override_of", lambda _project: LINES)
-    monkeypatch.setattr(lease.locks, "command", lambda _project: None)
+    monkeypatch.setattr(lease.locks, "command_record", lambda _project: None)
     pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="first", term=4))
     return SimpleNamespace(records=tmp_path, spec=haop_toml(), whole=SimpleNamespace(spec=haop_toml()))
 
@@ -96,7 +96,7 @@ def test_dependants_stop_first_and_start_last(project, docker):
     stopping.stop(project)
     stopping.stop(project)
     assert [each.restart for each in docker.containers()] == ["always", "no", "no", "unless-stopped", "no"]
-    stopping.undo(project, starts=True)
+    stopping.restore_containers(project, starts=True)
     assert docker.calls == ["proxy", "web", "cache", "cache", "web", "proxy"]
     assert (docker.containers(), STOPPED_APPLICATION.read(project)) == (STACK, None)
 
@@ -129,8 +129,8 @@ def test_containers_that_need_each_other_stop_together():
 
 def test_only_the_policies_return_after_a_complete_hand_over(project, docker):
     stopping.stop(project)
-    stopping.retire(project)
-    stopping.undo(project, starts=True)
+    stopping.keep_stopped(project)
+    stopping.restore_containers(project, starts=True)
     assert stopping.running_services(project) == []
     assert [each.restart for each in docker.containers()] == [each.restart for each in STACK]
 
@@ -138,7 +138,7 @@ def test_only_the_policies_return_after_a_complete_hand_over(project, docker):
 def test_container_that_does_not_start_keeps_no_other_one_stopped(project, docker):
     stopping.stop(project)
     docker.broken = {"cache"}
-    stopping.undo(project, starts=True)
+    stopping.restore_containers(project, starts=True)
     assert (stopping.running_services(project), stopping.stopped_services(project)) == (["proxy", "web"], ["cache"])
 
 
@@ -151,10 +151,10 @@ def test_application_returns_when_the_follower_stops_asking(project, docker):
         eventually(lambda: held.renew()["is_stopped"])
         for _ in range(3):
             clock.time += lease.SECONDS - 1
-            held.tend(Stage.SOURCE)
+            held.reconcile_application(Stage.SOURCE)
             held.require_unbroken()
         clock.time += lease.SECONDS
-        held.tend(Stage.SOURCE)
+        held.reconcile_application(Stage.SOURCE)
         eventually(lambda: not STOPPED_APPLICATION.read(project))
         assert docker.containers() == STACK
         with pytest.raises(Refused, match="has started its application again"):
@@ -172,11 +172,13 @@ def test_source_does_not_yield_if_another_program_has_started_a_container(projec
 
 def planned(project, way, services=None, *, start=None, is_asked=False):
     return promotion_plan.with_application(
-        project, Plan(way, "first", services=services), start=start, is_asked=is_asked
+        project, PromotionPlan(way, "first", services=services), start=start, is_asked=is_asked
     )
 
 
-@pytest.mark.parametrize("way", [Way.PLANNED, Way.FENCING, Way.ALONE, Way.TAKE_BACK])
+@pytest.mark.parametrize(
+    "way", [PromotionKind.PLANNED, PromotionKind.FENCING, PromotionKind.ALONE, PromotionKind.TAKE_BACK]
+)
 def test_person_or_flag_agrees_to_the_start(project, way):
     assert not planned(project, way).starts_application
     assert not planned(project, way, start=False, is_asked=True).starts_application
@@ -186,15 +188,15 @@ def test_person_or_flag_agrees_to_the_start(project, way):
 
 def test_consent_counts_only_for_its_own_promotion(project):
     CONSENT_TO_START.write(project, Consent(2, ("web",)))
-    assert not planned(project, Way.RESUME, is_asked=True).starts_application
+    assert not planned(project, PromotionKind.RESUME, is_asked=True).starts_application
     CONSENT_TO_START.write(project, Consent(4, ("web",)))
-    resumed = planned(project, Way.RESUME)
+    resumed = planned(project, PromotionKind.RESUME)
     assert (resumed.starts_application, resumed.services) == (True, ("web",))
 
 
 def test_source_of_an_earlier_release_is_not_asked_to_stop(project):
-    assert planned(project, Way.PLANNED, ("web",), start=True).stops_application
-    older = planned(project, Way.PLANNED, start=True)
+    assert planned(project, PromotionKind.PLANNED, ("web",), start=True).stops_application
+    older = planned(project, PromotionKind.PLANNED, start=True)
     assert (older.stops_application, "stop it there yourself" in older.lines[1]) == (False, True)
     assert "has not reported its images" in older.lines[0]
 
@@ -222,4 +224,4 @@ def test_printed_command_starts_what_ran(project, docker, monkeypatch, *, ran, h
     monkeypatch.setattr(services.override_file, "is_written", lambda _lines: True)
     monkeypatch.setattr(services.compose_project, "service_names", lambda _project: ["db", "job", "web"])
     monkeypatch.setattr(services.compose_project, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})
-    assert services.Services(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"
+    assert services.ApplicationServices(project, ran).command() == f"cd '/my shop' && docker compose up{ending}"

@@ -76,7 +76,7 @@ def remove_all(name, listing, removal):
 
 
 def copied(machine):
-    record = synced_mounts.active(load(find(machine.folder)))
+    record = synced_mounts.read_if_enabled(load(find(machine.folder)))
     return record and {each.name: each.location for each in record.places}
 
 
@@ -218,4 +218,4 @@ def test_the_missing_parent_of_a_private_folder_is_created_closed(folder):
     record = SyncedMounts(places=chosen, user=1234, group=1234, private=())
     private_parents.create(found, record, "postgres:18")
     assert {each.name: rights(each) for each in folder.iterdir()} == {"closed": (1234, 1234, 0o700)}
-    assert private_parents.exposed(found, record) == chosen[2:]
+    assert private_parents.exposed_mounts(found, record) == chosen[2:]

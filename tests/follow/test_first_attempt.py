@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from haop.follow import findings, stored
+from haop.follow import findings, peer_files
 from haop.postgres import roles
 from haop.project import ENV, env_file, toml_text
 from haop.state.core import pairing
@@ -37,7 +37,7 @@ def sql(machine, statement):
 
 def has_password(machine, role, password):
     ((verifier,),) = sql(machine, f"SELECT rolpassword FROM pg_authid WHERE rolname = '{role}'")
-    return roles.matches(verifier, role, password)
+    return roles.password_matches(verifier, role, password)
 
 
 def change_passwords(machine, changes):
@@ -62,7 +62,7 @@ def test_hand_over_after_new_passwords_and_limits(pair):
     records = follower.cluster.project.records
 
     def has_replayed():
-        here = pairing.contact(records).own.position
+        here = pairing.read_contact(records).own.position
         return here and here.lsn >= written.position
 
     wait_until(has_replayed, deadline=90, pause=0.5, waiting_for="the follower to replay by itself")
@@ -100,13 +100,13 @@ def test_emergency_with_a_stopped_node_whose_wal_has_unknown_limits_and_password
     wal, copy = f"{old.project.spec.layout.data}/pg_wal", follower.folder.parent / "wal"
     stacks.docker("cp", f"{source.container(primary)}:{wal}", str(copy))
     stacks.docker("cp", f"{copy}/.", f"{follower.container('db1')}:{wal}")
-    theirs = stored.read(records, PEER_FILES)
+    theirs = peer_files.read(records, PEER_FILES)
     unfit = with_parameters(theirs["haop.toml"], shared_buffers="8000GB", shared_preload_libraries="only_there")
-    stored.write(records, PEER_FILES, {**theirs, "haop.toml": unfit})
+    peer_files.write(records, PEER_FILES, {**theirs, "haop.toml": unfit})
 
     done = follower.try_haop("promote", "--accept-loss", answer="y")
     said = " ".join((done.stdout + done.stderr).split())
-    assert findings.last_commit(last) in said, said
+    assert findings.describe_last_commit(last) in said, said
     assert "a password that was retired" in said, said
     assert "change of postgres.parameters.shared_buffers" in said
     assert "only_there" not in (follower.folder / "haop.toml").read_text()

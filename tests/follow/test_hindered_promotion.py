@@ -5,9 +5,9 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.follow import configuration, hand_over, last_changes, promotion, promotion_plan, running_promotion, stored
+from haop.follow import config_merge, hand_over, last_changes, peer_files, promotion, promotion_plan, running_promotion
 from haop.follow.hand_over import HandOver
-from haop.follow.promotion_plan import Plan, Way
+from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.application_report import FileSyncStatus
 from haop.project import CONFIG, ENV, config_file, load, toml_text
 from haop.state.core import pairing
@@ -32,7 +32,7 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
         return Mock(failure=None)
 
     full, operator = HaopError("not all files were copied"), MagicMock()
-    monkeypatch.setattr(hand_over.synced_mounts, "active", bool)
+    monkeypatch.setattr(hand_over.synced_mounts, "read_if_enabled", bool)
     monkeypatch.setattr(
         hand_over.containers, "sync_now", Mock(side_effect=[FileSyncStatus(term=0, since=0), full, full])
     )
@@ -43,7 +43,7 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
     monkeypatch.setattr(promotion.outage, "causes", lambda _cluster: [])
     monkeypatch.setattr(promotion, "_run", run)
     with pytest.raises(HaopError, match="not all files") as raised:
-        promotion.run(cluster, Plan(Way.PLANNED, "first"), operator)
+        promotion.run(cluster, PromotionPlan(PromotionKind.PLANNED, "first"), operator)
     assert raised.value.__notes__ == ["the database runs again, on this machine"]
     assert "the last files of first may be missing" in operator.warn.call_args.args[0]
 
@@ -51,14 +51,14 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
 @pytest.mark.parametrize(("stage", "is_announced"), [(Stage.FOLLOWER, True), (Stage.PROMOTING, False)])
 def test_resumed_promotion_lets_the_link_wait_for_news(tmp_path, monkeypatch, stage, is_announced):
     pairing.write(tmp_path, Pairing(stage=stage, peer="first"))
-    monkeypatch.setattr(last_changes, "take", lambda cluster, _progress: cluster)
+    monkeypatch.setattr(last_changes, "apply_pending", lambda cluster, _progress: cluster)
     monkeypatch.setattr(promotion, "_run", lambda *_: running_promotion.exists(tmp_path))
-    chosen = Plan(Way.RESUME if stage.claims_writes else Way.ALONE, "first")
+    chosen = PromotionPlan(PromotionKind.RESUME if stage.claims_writes else PromotionKind.ALONE, "first")
     assert promotion.run(Mock(project=Mock(records=tmp_path)), chosen, Mock()) is is_announced
 
 
 def test_silence_is_confirmed_by_one_request(cluster, monkeypatch):
-    monkeypatch.setattr(promotion_plan, "ask", Mock(side_effect=[ConnectionFailed("no route"), {}]))
+    monkeypatch.setattr(promotion_plan, "ask_peer", Mock(side_effect=[ConnectionFailed("no route"), {}]))
     promotion_plan.require_still_silent(cluster)
     with pytest.raises(Refused, match="first answers again"):
         promotion_plan.require_still_silent(cluster)
@@ -77,10 +77,10 @@ def test_service_that_cannot_be_created_costs_neither_promotion_nor_durability(c
     text = toml_text.with_key(text, "endpoint", "port", 6400)
     if has_setting:
         text = toml_text.with_key(text, "postgres.parameters", "work_mem", "9MB")
-    stored.write(project.records, BASE_FILES, {CONFIG: project.config, ENV: project.text(ENV)})
-    stored.write(project.records, PEER_FILES, {CONFIG: text, ENV: project.text(ENV)})
+    peer_files.write(project.records, BASE_FILES, {CONFIG: project.config, ENV: project.text(ENV)})
+    peer_files.write(project.records, PEER_FILES, {CONFIG: text, ENV: project.text(ENV)})
     monkeypatch.setattr(last_changes, "_apply", apply)
-    changes = configuration.pending(project)
+    changes = config_merge.pending(project)
     result = last_changes._apply_what_starts(cluster, changes, changes.parts, NO_PROGRESS)
     for each in (result.project, load(project.root)):
         assert (each.whole.spec.durability, each.whole.spec.endpoint) == ("sync", None)

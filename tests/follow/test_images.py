@@ -11,7 +11,7 @@ from haop.application import images, services
 from haop.docker.containers import Containers
 from haop.follow import serving
 from haop.follow.application import reporting, running_services, service_images, stale_services, starting
-from haop.follow.promotion_plan import Plan, Way
+from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.application_report import RunningService, ServicesReport
 from haop.state.core import pairing
 from haop.state.core.pairing import Pairing, Stage
@@ -31,8 +31,8 @@ class Promoted:
         self.project = Mock(records=folder)
         pairing.write(folder, OWN)
         self.build(2)
-        theirs = RunningService(name="web", image=images.find(Containers("", None), self.name))
-        running_services.receive(folder, ServicesReport(term=0, services=(theirs,)))
+        theirs = RunningService(name="web", image=images.first_local_image(Containers("", None), self.name))
+        running_services.store_source(folder, ServicesReport(term=0, services=(theirs,)))
         docker("save", f"--output={folder}/2.tar", theirs.image.id)
         docker("rmi", self.name)
         self.build(1)
@@ -63,7 +63,7 @@ def promoted(folder, monkeypatch):
         monkeypatch.setattr(module, "override_of", lambda _project: SimpleNamespace(project=project, service="db"))
     monkeypatch.setattr(service_images.without_override, "declarations", lambda _lines: made)
     monkeypatch.setattr(services.override_file, "is_written", bool)
-    monkeypatch.setattr(starting.synced_mounts, "active", bool)
+    monkeypatch.setattr(starting.synced_mounts, "read_if_enabled", bool)
     monkeypatch.setattr(stale_services, "audit", Mock())
     yield made
     made.shell.run("docker", "compose", "down", "--timeout=0")
@@ -111,5 +111,7 @@ def test_the_source_reports_what_runs_and_for_a_job_what_would_start(promoted):
 def test_no_image_delays_the_database_in_an_emergency(monkeypatch):
     for name in ("override_of", "database_service", "Cluster", "_start_poolers", "starting"):
         monkeypatch.setattr(serving, name, Mock())
-    serving.Serving(Mock(), Plan(Way.FENCING, "first", starts_application=True), Mock()).prepare(Mock())
+    serving.Serving(Mock(), PromotionPlan(PromotionKind.FENCING, "first", starts_application=True), Mock()).prepare(
+        Mock()
+    )
     assert serving.starting.Application.return_value.mock_calls == []

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.timeout(1200)
 
 SET_UP = [
     "before haop.state.core.pairing.write",
-    "after haop.follow.files.write",
+    "after haop.follow.project_files.write",
     "after create containers",
     "after let .* admit",
     "before haop.engines.streaming.follower.wait_until",  # the clone has begun

@@ -8,7 +8,7 @@ import pytest
 
 from haop.adoption import passwords as of_application
 from haop.adoption.records import AGREED_PASSWORDS
-from haop.follow import configuration, passwords, running_promotion, stored
+from haop.follow import config_merge, passwords, peer_files, running_promotion
 from haop.follow.exchange import Exchange
 from haop.postgres import roles
 from haop.postgres.accounts import Accounts
@@ -52,13 +52,13 @@ def adopted(records, password):
 def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, held, result):
     server = {"shop": data}
     monkeypatch.setattr(roles, "verifiers", lambda *_: dict(server))
-    monkeypatch.setattr(roles, "matches", lambda verifier, _, password: verifier == password)
+    monkeypatch.setattr(roles, "password_matches", lambda verifier, _, password: verifier == password)
     monkeypatch.setattr(roles, "ensure_passwords", lambda _, wanted: server.update(wanted) or [])
     monkeypatch.setattr(of_application.sessions, "on_primary", nullcontext)
-    monkeypatch.setattr(of_application, "of_stack", lambda _: [*stack])
+    monkeypatch.setattr(of_application, "application_passwords", lambda _: [*stack])
     for password in env:
-        stored.note_earlier_passwords(tmp_path, PEER_FILES, files(password))
-        stored.write(tmp_path, PEER_FILES, files(password))
+        peer_files.record_earlier_passwords(tmp_path, PEER_FILES, files(password))
+        peer_files.write(tmp_path, PEER_FILES, files(password))
     if held:
         (tmp_path / "secrets").mkdir()
         HELD_PASSWORDS.write(tmp_path, {"shop": held})
@@ -74,9 +74,9 @@ def test_no_password_is_set_back(tmp_path, monkeypatch, *, data, env, stack, hel
 
 def test_former_source_takes_the_password_of_a_role_although_it_has_changed_that_itself(tmp_path):
     pairing.write(tmp_path, Pairing(stage=Stage.FOLLOWER, peer="second"))
-    stored.write(tmp_path, BASE_FILES, files("a"))
-    stored.write(tmp_path, PEER_FILES, files("c"))
-    changes = configuration.pending(SimpleNamespace(records=tmp_path, config="", text=files("b").get))
+    peer_files.write(tmp_path, BASE_FILES, files("a"))
+    peer_files.write(tmp_path, PEER_FILES, files("c"))
+    changes = config_merge.pending(SimpleNamespace(records=tmp_path, config="", text=files("b").get))
     assert changes.variables.change(files("b")[ENV]) == "DATABASE_PASSWORD=c\nREDIS_PASSWORD=b\n"
 
 

@@ -6,7 +6,7 @@ import pytest
 import typer
 
 from haop.cli.output import follow, show
-from haop.follow.promotion_plan import Plan, Way
+from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.operations.status import Assessment
@@ -27,7 +27,7 @@ def printed(monkeypatch, capsys):
         assessment = Assessment(status, findings, Health.DEGRADED, {}, refused_writes=refused)
         promoted = SimpleNamespace(project=SimpleNamespace(spec=haop_toml()))
         with pytest.raises(typer.Exit) as ended:
-            show(follow.promoted(promoted, assessment, Plan(Way.ALONE, "first")), as_json)
+            show(follow.promoted(promoted, assessment, PromotionPlan(PromotionKind.ALONE, "first")), as_json)
         assert ended.value.exit_code == 3
         return capsys.readouterr().out
 

@@ -25,7 +25,7 @@ def answer_to_a_stranger(pair, folder, *, has_certificate):
         context.load_cert_chain(folder / "link" / "own.crt", folder / "link" / "own.key")
     with socket.create_connection(("127.0.0.1", pair.port), 10) as plain, context.wrap_socket(plain) as session:
         with suppress(ssl.SSLError, ConnectionError):
-            session.sendall(channel.line({"ask": "hello"}))
+            session.sendall(channel.encode_line({"ask": "hello"}))
             return session.recv(1024)
         return b""
 

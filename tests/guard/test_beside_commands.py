@@ -65,7 +65,7 @@ def test_question_holds_no_lock(shop, command):
     holders = []
 
     def answer():
-        holders.extend((locks.command(shop.project), guard_hold.command(shop.project)))
+        holders.extend((locks.command_record(shop.project), guard_hold.holding_command(shop.project)))
         return "n"
 
     assert "not confirmed" in answered(shop, command.replace("STANDBY", support.standby_of(shop)), answer, code=2)
@@ -116,9 +116,9 @@ def test_standby_that_a_command_restarts_is_neither_promoted_nor_started(shop, s
 def test_guard_of_an_earlier_release_is_held_in_place_of_a_claim(shop, monkeypatch):
     monkeypatch.setattr(claims, "HONOURED", "a key that this guard has not written")
     with claims.claim(shop.project, ["db2"], cloning=True):
-        assert guard_hold.command(shop.project) is None
+        assert guard_hold.holding_command(shop.project) is None
         with claims.claim(shop.project, ["db2"]):
-            assert guard_hold.command(shop.project) == "up"
+            assert guard_hold.holding_command(shop.project) == "up"
 
 
 def test_lasting_hold_is_a_finding_with_an_alert(shop, monkeypatch):

@@ -81,7 +81,7 @@ def test_up_installs_only_after_a_yes_on_a_terminal(shop, crontab, haop):
     assert is_reported(shop, haop)
 
     idle = []
-    printed = up_on_a_terminal(shop, meanwhile=lambda: idle.append(guard_hold.reason(shop.project)))
+    printed = up_on_a_terminal(shop, meanwhile=lambda: idle.append(guard_hold.idle_reason(shop.project)))
     assert idle == [None], "the guard works while the question is open"
     assert "installed an @reboot line" in printed
     (calls := crontab.with_name("calls")).unlink()

@@ -178,14 +178,15 @@ def test_pause_is_reported_while_no_node_answers(shop: Cluster) -> None:
 
 def test_wall_clock_jump_does_not_affect_pause(shop: Cluster) -> None:
     """The guard uses a monotonic clock; only a pause also records wall-clock time."""
-    from haop.system.clock import Moment, moment
+    from haop.system.clock import Moment, current_moment
 
-    made, now = guard_hold.pause(shop.project, 60, "a test"), moment()
+    made, now = guard_hold.pause(shop.project, 60, "a test"), current_moment()
     assert (
-        guard_hold.paused(shop.project, Moment(now.wall.replace(year=now.wall.year + 1), now.boot, now.seconds)) == made
+        guard_hold.current_pause(shop.project, Moment(now.wall.replace(year=now.wall.year + 1), now.boot, now.seconds))
+        == made
     )
     later = Moment(now.wall.replace(year=now.wall.year - 1), now.boot, now.seconds + 61)
-    assert guard_hold.paused(shop.project, later) is None
+    assert guard_hold.current_pause(shop.project, later) is None
     guard_hold.resume(shop.project)
 
 

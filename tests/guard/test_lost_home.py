@@ -37,7 +37,7 @@ def test_the_home_comes_back_with_its_records_until_it_is_deleted_on_purpose(fol
         machine.haop("guard", "pause")
         boot_without_home(machine)
         await_refill(project, 1)
-        assert guard_hold.paused(project)
+        assert guard_hold.current_pause(project)
 
         machine.haop("guard", "resume")
         await_healthy(shop)

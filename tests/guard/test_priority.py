@@ -32,7 +32,7 @@ resource.setrlimit(resource.RLIMIT_MEMLOCK, (most, most))
 os.setpriority(os.PRIO_PROCESS, 0, 19)
 if not os.geteuid():
     os.setuid(65534)
-with priority.raised() as (got, _):
+with priority.raise_priority() as (got, _):
     print(got, resource.getrlimit(resource.RLIMIT_MEMLOCK) == (most, most))
 """
 

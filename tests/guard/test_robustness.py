@@ -177,7 +177,7 @@ def test_deleted_guard_lock_is_retaken_and_one_guard_remains(shop: Cluster, monk
 
 
 def guard_pids(cluster: Cluster) -> list[int]:
-    return pids.running(process.argv(cluster.project)[1:], cluster.project.root)
+    return pids.find_by_arguments(process.argv(cluster.project)[1:], cluster.project.root)
 
 
 def test_frozen_guard_is_reported_and_replaced_by_up(shop: Cluster, haop: Haop) -> None:

@@ -79,7 +79,7 @@ def test_compose_up_after_haop_down_brings_automatic_failover_back(served, haop)
     stacks.compose(served, "up", "--detach")
     await_healthy(served)
     await_watching(served)
-    assert guard_hold.paused(served.project) is None
+    assert guard_hold.current_pause(served.project) is None
 
 
 def test_only_the_guard_has_the_socket_and_it_has_no_more_than_it_needs(served):

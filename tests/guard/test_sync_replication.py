@@ -143,7 +143,7 @@ def test_sync_strict_never_degrades_to_async(runtime: str, haop: Haop) -> None:
                 assert confirming.reconcile(shop.engine.observe(), now) == ()
             assert sync_standby_names(shop) == f'ANY 1 ("{new}")'
             with connected(shop.runtime.endpoint(old), shop.accounts.admin) as link:
-                replication.restore_point(link, "haop's own commits do not wait")
+                replication.create_restore_point(link, "haop's own commits do not wait")
             support.sql(shop, old, "ALTER SYSTEM RESET synchronous_standby_names")  # as in restored data
             support.sql(shop, old, "SELECT pg_reload_conf()")
             wait_until(

@@ -17,7 +17,7 @@ from haop.cluster import Cluster
 from haop.move import successor
 from haop.operations.init import InitOptions
 from haop.project import load
-from haop.system.files import built, shipped
+from haop.system.files import built_image_tag, shipped
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
@@ -85,7 +85,7 @@ def image(where: Path, postgres: int | None = None) -> str:
 def endpoint_images() -> tuple[str, str]:
     """The endpoint's image and its base, likewise."""
     base, folder = f"postgres:{support.PATRONI_POSTGRES}", shipped("compose") / "endpoint"
-    endpoint = built("haop-endpoint", folder / "Dockerfile", base=base)
+    endpoint = built_image_tag("haop-endpoint", folder / "Dockerfile", base=base)
     docker("build", "--force-rm", "--tag", endpoint, "--build-arg", f"BASE={base}", str(folder))
     return base, endpoint
 

@@ -17,7 +17,7 @@ from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import HostUnreachable
 from haop.etcd import client
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.finding import Severity
 from haop.operations import status
 from haop.operations.up import up
@@ -32,7 +32,7 @@ from tests.hosts.support import doctor_findings, image
 
 MB = 2**20
 DISK_MB = 400  # the size of db1's disk
-DATA = layout(support.PATRONI_POSTGRES).data
+DATA = image_layout(support.PATRONI_POSTGRES).data
 
 
 @pytest.fixture(scope="module")

@@ -60,7 +60,11 @@ def move_after_a_question(haop, old, root, monkeypatch):
 
     def answer(*_, **__):
         holders.extend(
-            (guard_hold.ACTING.command(old.project), locks.command(old.project), guard_hold.paused(old.project))
+            (
+                guard_hold.ACTING.command(old.project),
+                locks.command_record(old.project),
+                guard_hold.current_pause(old.project),
+            )
         )
         return True
 

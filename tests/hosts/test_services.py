@@ -18,7 +18,7 @@ def services_with(folder):
     secrets = support.make_project(folder / "shop").secrets
 
     def described(tables=""):
-        certificates.authority(folder / "tls", "shop")
+        certificates.ensure_authority(folder / "tls", "shop")
         return services(ClusterSpec.from_toml(document("h1", "h2", "h3", more=tables)), secrets, folder / "tls")
 
     return described
@@ -33,7 +33,7 @@ def test_only_nodes_get_the_watchdog_of_their_host(services_with):
 def test_renewed_authority_changes_the_container_of_etcd_once(services_with, monkeypatch):
     """etcd never reloads its trust, and only a changed container is restarted."""
     with monkeypatch.context() as short:
-        short.setattr(certificates, "_VALID", timedelta(days=1))
+        short.setattr(certificates, "_VALIDITY", timedelta(days=1))
         expiring = services_with()["etcd-h1"].environment
     renewed = services_with()["etcd-h1"].environment
     assert expiring != renewed == services_with()["etcd-h1"].environment

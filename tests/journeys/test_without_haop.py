@@ -11,8 +11,8 @@ import pytest
 
 from haop.guard import config as guard
 from haop.state import directory
-from haop.system.clock import moment
-from haop.system.files import built, shipped
+from haop.system.clock import current_moment
+from haop.system.files import built_image_tag, shipped
 from haop.system.waiting import wait_until
 from tests.applications.clients import PASSWORD, Miniflux
 from tests.applications.installation import HERE
@@ -41,7 +41,7 @@ def test_stack_survives_without_haop_and_its_folder(folder):
 
             owner.delete("shop", "installed")
             host.power_off()
-            booted = moment().seconds
+            booted = current_moment().seconds
             host.start()
             wait_until(client.answers, deadline=90, pause=0.2, waiting_for="Miniflux to answer after the power cut")
             await_redundancy(owner, "db1")
@@ -71,7 +71,7 @@ def test_stack_survives_without_haop_and_its_folder(folder):
 def images():
     """A test host reaches no mirror, so it gets the images that Compose would build."""
     own, endpoint = guard.image(), shipped("compose") / "endpoint"
-    tags = own["image"], built("haop-endpoint", endpoint / "Dockerfile", base=IMAGE), "haop-test-miniflux"
+    tags = own["image"], built_image_tag("haop-endpoint", endpoint / "Dockerfile", base=IMAGE), "haop-test-miniflux"
     docker("build", "--force-rm", "--tag", tags[0], "--build-arg", "PROMETHEUS=no", str(guard.image_folder()))
     docker("build", "--force-rm", "--tag", tags[1], "--build-arg", f"BASE={IMAGE}", str(endpoint))
     docker("build", "--force-rm", "--tag", tags[2], str(HERE / "miniflux"))

@@ -25,7 +25,7 @@ from haop.monitoring import channel
 from haop.project import guard_hold, losses
 from haop.state.core.failover import Loss
 from haop.system.clock import scaled
-from haop.system.waiting import meanwhile, wait_until
+from haop.system.waiting import repeat_in_background, wait_until
 from tests import support
 from tests.backup.support import take_backup
 from tests.conftest import require
@@ -137,7 +137,7 @@ def exceeded(site, limits):
 def exceeded_while_the_disk_fills(site):
     site.sql("CREATE TABLE filler (data text)", "ALTER TABLE filler ALTER data SET STORAGE EXTERNAL")
     grow = "INSERT INTO filler VALUES (repeat('x', 3000000))"
-    with exceeded(site, EXCEEDED), meanwhile(lambda: site.sql(grow), itertools.repeat(1.0), name="filler"):
+    with exceeded(site, EXCEEDED), repeat_in_background(lambda: site.sql(grow), itertools.repeat(1.0), name="filler"):
         yield
     site.sql("DROP TABLE filler")
 

@@ -31,7 +31,7 @@ def observe(sampler):
 
 def found_with(cluster, durability):
     """The primary's hazards, if the cluster had that durability."""
-    server = examine.server(cluster.runtime.endpoint("db1"), cluster.accounts.admin, "shop")
+    server = examine.server_facts(cluster.runtime.endpoint("db1"), cluster.accounts.admin, "shop")
     return [*hazards.of_servers(replace(cluster.project.spec, durability=durability), {"db1": server}, "db1")]
 
 
@@ -62,7 +62,7 @@ def test_hazards_raise_alerts_until_they_are_repaired(folder, haop):
         wait_until(lambda: observe(sampler) == wanted, deadline=30, waiting_for="the three findings")
         assert sampler.snapshot().assessment.health == "healthy", "the health is that of haop status"
 
-        with patch.object(examine, "server", side_effect=ConnectionFailed("timeout")):
+        with patch.object(examine, "server_facts", side_effect=ConnectionFailed("timeout")):
             assert observe(sampler) == ({"not-examined"}, False)
 
         rules.write_text(valid)

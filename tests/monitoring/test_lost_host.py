@@ -81,7 +81,7 @@ def test_notifier_without_a_majority_does_not_wait_for_etcd_between_observations
         assert not part.is_sender(ask=True)
     clock.monotonic = lambda: 9
     part.share("{}")
-    assert (part.is_sender(), part.news(), asked) == (True, None, [])
+    assert (part.is_sender(), part.changed_state(), asked) == (True, None, [])
 
 
 @pytest.mark.parametrize(

@@ -53,11 +53,11 @@ def machine(folder):
 
 
 def alerted(project, seconds=0):
-    return {each.code for each in expected.of(project).after(seconds).others(map(finding, CODES))}
+    return {each.code for each in expected.of_planned_work(project).after(seconds).others(map(finding, CODES))}
 
 
 def test_promotion_raises_alerts_only_at_its_question_when_it_hangs_and_after_its_end(machine):
-    with locks.held(project := machine(Stage.FOLLOWER, Stage.SOURCE), PROMOTE):
+    with locks.hold_project(project := machine(Stage.FOLLOWER, Stage.SOURCE), PROMOTE):
         assert alerted(project) == CODES
         assert alerted(machine(Stage.FOLLOWER, Stage.YIELDED)) == REAL
         assert alerted(project := machine(Stage.PROMOTING, Stage.FOLLOWER)) == REAL
@@ -79,22 +79,22 @@ def test_former_source_is_quiet_only_while_it_hears_of_the_command(machine):
 def test_restart_is_announced_until_the_primary_answers(machine):
     project = machine(Stage.SOURCE, Stage.FOLLOWER)
     with guard_hold.hold(project, "restart"):
-        announcement.renew(project)
-    announcement.renew(project)
+        announcement.announce_work(project)
+    announcement.announce_work(project)
     assert alerted(project) == REAL | {"unreachable", "addon-down"}
-    contact = pairing.contact(project.records)
+    contact = pairing.read_contact(project.records)
     CONTACT.write(project.records, replace(contact, own=replace(contact.own, position=AT)))
-    announcement.renew(project)
+    announcement.announce_work(project)
     assert alerted(project) == CODES
 
 
 def test_note_of_a_stopped_stack_expires_without_the_guard(machine):
     project = machine(Stage.SOURCE, Stage.FOLLOWER)
     state_file.replace(project.records / "guard" / "stopped-with-stack", SYSTEM_CLOCK.now().isoformat())
-    announcement.renew(project)
-    assert planned_work.noted(project.records) == STACK_STOPPED
+    announcement.announce_work(project)
+    assert planned_work.read(project.records) == STACK_STOPPED
     os.utime(project.records / "link" / "planned-work", (0, time.time() - 50))
-    assert planned_work.noted(project.records) is None
+    assert planned_work.read(project.records) is None
 
 
 def test_stack_that_stays_stopped_is_no_lost_machine_until_it_is_silent():
@@ -114,9 +114,9 @@ def test_stack_that_stays_stopped_is_no_lost_machine_until_it_is_silent():
 def test_former_source_has_a_message_only_after_a_hand_over(machine):
     project = machine(Stage.FOLLOWER, Stage.SOURCE)
     own = pairing.read(project.records)
-    announcement.of_new_role(project, replace(own, divergence=Divergence(commits=1)))
-    announcement.of_new_role(project, replace(own, stage=Stage.SOURCE))
-    announcement.of_new_role(project, own)
+    announcement.record_hand_over(project, replace(own, divergence=Divergence(commits=1)))
+    announcement.record_hand_over(project, replace(own, stage=Stage.SOURCE))
+    announcement.record_hand_over(project, own)
     (event,) = filter(messages.is_notified, project.events())
     assert messages.of_event("shop", event, HEALTHY).kind == "info"
 

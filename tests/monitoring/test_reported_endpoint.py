@@ -35,5 +35,5 @@ def test_only_a_change_of_the_endpoint_brings_the_slow_checks_forward(folder, mo
 
     monkeypatch.setattr(hosts, "time", SimpleNamespace(sleep=refresh))
     with pytest.raises(StopIteration):
-        sampler.watch_guests()
+        sampler.watch_adopted_services()
     assert outdated == [True, False, True, False, True]

@@ -26,7 +26,7 @@ _SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 def write_legacy_certificate(name: str, path: Path, issuer: str) -> None:
     """Reissue a certificate with its existing key and only the extensions that early releases wrote."""
     folder, key = path.parent, certificates._read_key(path.with_suffix(".key"))
-    old = certificates._read(path)
+    old = certificates._read_certificate(path)
     kept = (x509.BasicConstraints,) if name == issuer else (x509.SubjectAlternativeName,)
     builder = (
         x509.CertificateBuilder()
@@ -40,7 +40,9 @@ def write_legacy_certificate(name: str, path: Path, issuer: str) -> None:
     for kind in kept:
         found = old.extensions.get_extension_for_class(kind)
         builder = builder.add_extension(found.value, critical=found.critical)
-    certificates._write(path, builder.sign(certificates._read_key(folder / f"{issuer}.key"), hashes.SHA256()))
+    certificates._write_certificate(
+        path, builder.sign(certificates._read_key(folder / f"{issuer}.key"), hashes.SHA256())
+    )
 
 
 @pytest.fixture(scope="module")

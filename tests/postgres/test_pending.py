@@ -24,7 +24,7 @@ def test_half_written_settings_file_needs_no_restart(runtime, folder):
         writer = threading.Timer(1, support.run_shell_on_node, [shop, "db1", WRITE])
         writer.start()
         try:
-            assert settings.pending(Endpoint("127.0.0.1", port), shop.accounts.admin) == ()
+            assert settings.pending_restart(Endpoint("127.0.0.1", port), shop.accounts.admin) == ()
         finally:
             writer.join()
             support.run_shell_on_node(shop, "db1", "pg_ctl stop")

@@ -20,7 +20,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard.actions import Actions
 from haop.guard.problems import Problems
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept
+from haop.model.promotion import AcceptedLoss
 from haop.model.status import Reachable
 from haop.operations import failover, rejoin, status
 from haop.postgres import replication
@@ -88,7 +88,7 @@ def _flushed(cluster: Cluster, name: str) -> tuple[Lsn, Sequence[Reachable]]:
     from haop.postgres.connection import connected
 
     with connected(cluster.runtime.endpoint(name), cluster.accounts.admin) as connection:
-        return replication.flushed(connection), cluster.engine.observe().standbys
+        return replication.flush_lsn(connection), cluster.engine.observe().standbys
 
 
 def row_counts(cluster: Cluster, node: str) -> tuple[object, ...]:
@@ -173,7 +173,7 @@ def accept_no_loss(monkeypatch: pytest.MonkeyPatch) -> None:
     usual = PromotionPolicy.of
 
     def strict(members, *, accept_loss=False):
-        return replace(usual(members), accept=Accept.LOSS if accept_loss else Accept.NOTHING)
+        return replace(usual(members), accept=AcceptedLoss.LOSS if accept_loss else AcceptedLoss.NOTHING)
 
     monkeypatch.setattr(PromotionPolicy, "of", strict)
 
@@ -319,7 +319,7 @@ def test_restart_removes_salvage_leftovers_from_standby(shop: Cluster) -> None:
     """haop was killed before the promotion, and the old primary came back instead."""
     standby = support.standby_of(shop)
     with connected(shop.runtime.endpoint(standby), shop.accounts.admin) as link:
-        replication.override(link, "restore_command", "test -f /lent/%f")
+        replication.override_setting(link, "restore_command", "test -f /lent/%f")
     support.run_shell_on_node(shop, standby, 'mkdir -p "$PGDATA.lent"')
     shop.runtime.stop(standby)
     shop.runtime.start(shop.engine.services()[standby])

@@ -49,7 +49,7 @@ def test_only_a_session_for_long_work_waits_out_a_slow_login(shared: Cluster) ->
     os.kill(pid, signal.SIGSTOP)
     try:
         with pytest.raises(ConnectionFailed, match="no answer within 2 s"):
-            connection.opened(*server)
+            connection.open_session(*server)
         threading.Timer(connection.CONNECT_SECONDS + 1, os.kill, (pid, signal.SIGCONT)).start()
         with connection.connected(*server, answer_seconds=300) as session:
             assert session.execute("SELECT 1").fetchall() == [(1,)]

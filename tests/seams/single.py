@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any, NoReturn
 
 from haop.errors import ConnectionFailed, Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
 from haop.model.server import Role
@@ -42,7 +42,7 @@ class Single:
                 secrets={PurePosixPath("password"): self.secrets.postgres_password},
                 port=node.port,
                 listens_on=5432,
-                volume=Volume(target=layout(self.spec.postgres).mount),
+                volume=Volume(target=image_layout(self.spec.postgres).mount),
                 capabilities=("CHOWN", "SETGID", "SETUID"),
             )
         }

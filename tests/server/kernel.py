@@ -7,7 +7,7 @@ from pathlib import Path
 
 import psutil
 
-from haop.system.files import opened, read_kernel_file
+from haop.system.files import open_folder, read_kernel_file
 from haop.system.waiting import wait_until
 
 _EXT4_IOC_SHUTDOWN, _WITHOUT_FLUSH = 0x8004587D, 2
@@ -34,7 +34,7 @@ def discard_unflushed(mount: Path, disk: Path) -> None:
     Raises:
         ForeignDisk: it is not on a loop device of the file `disk`, and was left alone.
     """
-    with opened(mount) as descriptor:
+    with open_folder(mount) as descriptor:
         device = os.fstat(descriptor).st_dev
         if _backing_file(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}")) != disk:
             raise ForeignDisk(f"{mount} is not on {disk}")

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.model.config.hosts import PACES
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.system.programs import run
 from tests.hosts.lab import Host
 from tests.hosts.site import Site
@@ -44,7 +44,7 @@ class _Hosts(Stage):
     def __init__(self, history: History, site: Site, where: Path) -> None:
         self._site = site
         self._power = {node: threading.Lock() for node in site.nodes}  # hosts boot in threads of their own
-        inside = Path(layout(history.major).data).relative_to(layout(history.major).mount)
+        inside = Path(image_layout(history.major).data).relative_to(image_layout(history.major).mount)
         data = {node: site.machine(node).volume(f"{site.name}_{node}") / inside for node in site.nodes}
         super().__init__(history, site.cluster, where, data)
 

@@ -124,7 +124,7 @@ def test_disk_without_room_for_a_new_file_takes_a_reserved_record_and_keeps_any_
 @for_records(lambda record: record.location is not Location.PROJECT)
 def test_mirror_gets_a_record_and_its_removal(project, record):
     record.write(project, value := example(record.content, 1))
-    mirror.containing(project.records).catch_up()
+    mirror.for_path(project.records).catch_up()
     assert record.read(project.mirror) == value
     record.remove(project)
     assert [each for each in (project.records, project.dot_haop, project.mirror) if record.exists(each)] == []
@@ -174,7 +174,7 @@ def test_locks_logs_and_spare_files_are_not_mirrored(project):
     for name in ("lock", "guard/acting", "guard/claims/db1", "guard/log", "guard/last.new", "guard/last"):
         (project.records / name).parent.mkdir(exist_ok=True)
         (project.records / name).write_text("db1")
-    mirror.containing(project.records).catch_up()
+    mirror.for_path(project.records).catch_up()
     assert {path.name for path in project.mirror.rglob("*") if path.is_file()} == {"gathered", "last"}
 
 

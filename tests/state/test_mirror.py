@@ -42,7 +42,7 @@ def home(tmp_path, monkeypatch):
 
 
 def mirrored(home):
-    return applied.of_folder(home.parents[1] / "volume" / home.name)
+    return applied.read_folder(home.parents[1] / "volume" / home.name)
 
 
 def test_a_lost_home_gets_back_what_was_written_last_and_nothing_that_was_removed(home):
@@ -55,7 +55,7 @@ def test_a_lost_home_gets_back_what_was_written_last_and_nothing_that_was_remove
     (home / "link").mkdir(parents=True)  # as Docker does for a mount
 
     assert shell(home, "await_commands -n; refill_home") == 0
-    assert (applied.of_folder(home / "guard"), pairing.read(home)) == ({"last": b"db2"}, own)
+    assert (applied.read_folder(home / "guard"), pairing.read(home)) == ({"last": b"db2"}, own)
     assert [(home / name).stat().st_mode & 0o777 for name in (".", "link", "guard/last")] == [0o700, 0o700, 0o600]
 
 
@@ -63,10 +63,10 @@ def test_the_removal_of_a_record_is_followed_but_not_that_of_the_home(home):
     for name in ("a", "b"):
         (home / name).write_text(name)
     (home / "link").symlink_to(home / "a")
-    with mirror.containing(home).in_use():
+    with mirror.for_path(home).in_use():
         (home / "a").unlink()
     assert mirrored(home) == {"b": b"b"}
-    with mirror.containing(home).in_use():
+    with mirror.for_path(home).in_use():
         shutil.rmtree(home)
         assert shell(home, "await_commands -n") == 1
     assert mirrored(home) == {"b": b"b"}
@@ -92,7 +92,7 @@ def test_a_slow_copy_does_not_replace_a_newer_record(home, monkeypatch):
 
     (home / "last").write_text("db1")
     monkeypatch.setattr(shutil, "copyfileobj", overtaken)
-    mirror.containing(home).catch_up()
+    mirror.for_path(home).catch_up()
     assert mirrored(home) == {"last": b"db2"}
 
 
@@ -117,7 +117,7 @@ def test_old_wal_leaves_the_servers_room(home, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=2**29))
     (home / "segment").write_bytes(bytes(2**21))
     (home / "last").write_text("db1")
-    mirror.containing(home).catch_up()
+    mirror.for_path(home).catch_up()
     assert [*mirrored(home)] == ["last"]
 
 

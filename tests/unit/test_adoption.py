@@ -11,10 +11,16 @@ from dotenv import dotenv_values
 
 from haop.adoption import plan
 from haop.adoption.facts import OldContainer, OldDatabase, OldRole, OldServer
-from haop.adoption.findings import of_port
-from haop.adoption.problems import application_database, in_place, of_container, of_server, of_service
-from haop.adoption.rules import Choices, carried_settings, decide
-from haop.adoption.service_keys import KEYS, Fate
+from haop.adoption.findings import port_findings
+from haop.adoption.problems import (
+    application_database,
+    container_problems,
+    in_place_problems,
+    server_problems,
+    service_problems,
+)
+from haop.adoption.rules import Choices, build_plan, carried_settings
+from haop.adoption.service_keys import KEYS, KeyHandling
 from haop.application.adoption_record import AdoptedVolume, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
@@ -23,7 +29,7 @@ from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
 from haop.operations.init import Protection
-from haop.postgres.roles import matches, verifier
+from haop.postgres.roles import password_matches, verifier
 from haop.project import env_file, rendering
 
 OLD = OldContainer(
@@ -75,8 +81,8 @@ SERVER = OldServer(
     ],
 )
 def test_containers_that_cannot_be_adopted(change: dict[str, Any], code: str) -> None:
-    assert of_container(OLD) == []
-    assert [problem.code for problem in of_container(replace(OLD, **change))] == [code]
+    assert container_problems(OLD) == []
+    assert [problem.code for problem in container_problems(replace(OLD, **change))] == [code]
 
 
 @pytest.mark.parametrize(
@@ -96,16 +102,16 @@ def test_containers_that_cannot_be_adopted(change: dict[str, Any], code: str) ->
     ],
 )
 def test_databases_that_cannot_be_adopted(change: dict[str, Any], code: str) -> None:
-    assert of_server(OLD, SERVER, 2) == []
-    assert [problem.code for problem in of_server(OLD, replace(SERVER, **change), 2)] == [code]
+    assert server_problems(OLD, SERVER, 2) == []
+    assert [problem.code for problem in server_problems(OLD, replace(SERVER, **change), 2)] == [code]
 
 
 @pytest.mark.parametrize("version", ["9.6", "14"])
 def test_closed_database_and_prepared_transaction_refuse_adoption_by_dump(version: str) -> None:
     old = replace(OLD, environment={**OLD.environment, "PG_MAJOR": version})
     server = replace(SERVER, closed=("archive",), prepared=1)
-    assert of_container(old) == of_server(OLD, server, 2) == []
-    assert [problem.code for problem in of_server(old, server, 2)] == ["closed-database", "prepared"]
+    assert container_problems(old) == server_problems(OLD, server, 2) == []
+    assert [problem.code for problem in server_problems(old, server, 2)] == ["closed-database", "prepared"]
 
 
 @pytest.mark.parametrize(
@@ -210,7 +216,9 @@ def test_passwords_are_kept_or_generated_per_role(
     server = replace(
         SERVER, databases=(SERVER.databases[0], database), roles=(OldRole(login, True, True, verifier("secret")),)
     )
-    found = decide(old, server, Choices(name="ha", ports=(5432, 5433)), database, {login: "secret"} if known else {})
+    found = build_plan(
+        old, server, Choices(name="ha", ports=(5432, 5433)), database, {login: "secret"} if known else {}
+    )
     assert set(found.environment) == environment
     assert [account.name for account in found.accounts] == accounts
     assert {remark.code for remark in found.remarks} == codes | {"port", "old-stack", "checksums-off"}
@@ -227,9 +235,11 @@ def test_passwords_are_kept_or_generated_per_role(
     ],
 )
 def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
-    assert [*in_place(OLD, SERVER, [])] == []
-    assert [each.code for each in in_place(OLD, SERVER, [], "bridge")] == ["network-mode"]
-    assert [each.code for each in in_place(replace(OLD, **container), replace(SERVER, **server), unknown)] == [code]
+    assert [*in_place_problems(OLD, SERVER, [])] == []
+    assert [each.code for each in in_place_problems(OLD, SERVER, [], "bridge")] == ["network-mode"]
+    assert [each.code for each in in_place_problems(replace(OLD, **container), replace(SERVER, **server), unknown)] == [
+        code
+    ]
 
 
 @pytest.mark.parametrize(
@@ -242,7 +252,9 @@ def test_reasons_to_refuse_adoption_in_place(container, server, unknown, code):
 )
 def test_endpoint_allows_only_previously_allowed_networks(public, sources, allow):
     wanted = Choices(name="ha", ports=(1, 2), in_place=True)
-    found = decide(replace(OLD, is_public=public), replace(SERVER, sources=sources), wanted, SERVER.databases[1], {})
+    found = build_plan(
+        replace(OLD, is_public=public), replace(SERVER, sources=sources), wanted, SERVER.databases[1], {}
+    )
     assert (found.spec.endpoint.port, found.spec.endpoint.allow) == (5432, allow)
 
 
@@ -263,14 +275,14 @@ def test_env_file_round_trips_special_passwords(password):
 
 def test_container_that_runs_pg_dump_is_reported() -> None:
     old = replace(OLD, neighbours=("web", "cron"), backup_containers=("cron",))
-    found = decide(old, SERVER, Choices(name="ha", ports=(1, 2)), SERVER.databases[1], {"shop": "secret"})
+    found = build_plan(old, SERVER, Choices(name="ha", ports=(1, 2)), SERVER.databases[1], {"shop": "secret"})
     (remark,) = [remark for remark in found.remarks if remark.code == "dumps"]
     assert remark.message.startswith("cron seems to back it up")
 
 
 def test_role_names_avoid_existing_roles() -> None:
     roles = tuple(OldRole(name, True, False, None) for name in ("shop", "monitor", "replicator", "haop_replicator"))
-    found = decide(OLD, replace(SERVER, roles=roles), Choices(name="ha", ports=(1, 2)), SERVER.databases[1], {})
+    found = build_plan(OLD, replace(SERVER, roles=roles), Choices(name="ha", ports=(1, 2)), SERVER.databases[1], {})
     assert found.environment == {"MONITOR_USER": "haop_monitor", "REPLICATION_USER": "haop2_replicator"}
 
 
@@ -283,8 +295,8 @@ def test_passwords_are_matched_against_md5_and_scram_verifiers() -> None:
             ":buPS8/2kycNAb0clST24SYEh+FhrudrtW9w+zvKNtTU="
         ),
     )
-    assert [matches(each, "shop", "secret") for each in kept] == [True, True]
-    assert [matches(each, "shop", "Secret") for each in kept] == [False, False]
+    assert [password_matches(each, "shop", "secret") for each in kept] == [True, True]
+    assert [password_matches(each, "shop", "Secret") for each in kept] == [False, False]
 
 
 # The keys of a service in the schema of the Compose specification.
@@ -303,16 +315,18 @@ COMPOSE_KEYS = """
 
 def planned(old=OLD, server=SERVER, service=None):
     choices = Choices(name="ha", ports=(1, 2), in_place=True, service=service or {})
-    return decide(old, server, choices, SERVER.databases[1], {"shop": "secret"})
+    return build_plan(old, server, choices, SERVER.databases[1], {"shop": "secret"})
 
 
 def test_each_key_of_a_service_is_carried_named_or_refused():
     assert sorted(KEYS) == COMPOSE_KEYS.split()
-    for key, fate in {**KEYS, "of_a_later_compose": Fate.NAMED}.items():
+    for key, fate in {**KEYS, "of_a_later_compose": KeyHandling.NAMED}.items():
         service = {key: {"any": "value"}}
         named = [each.message for each in planned(service=service).remarks if each.code == "service-keys"]
-        assert [message.rpartition(" ")[2] for message in named] == [key] * (fate is Fate.NAMED)
-        assert [each.code for each in of_service(OLD, service, [])] == ["service-key"] * (fate is Fate.REFUSED)
+        assert [message.rpartition(" ")[2] for message in named] == [key] * (fate is KeyHandling.NAMED)
+        assert [each.code for each in service_problems(OLD, service, [])] == ["service-key"] * (
+            fate is KeyHandling.REFUSED
+        )
 
 
 def test_nodes_get_what_the_server_could_reach():
@@ -326,7 +340,7 @@ def test_nodes_get_what_the_server_could_reach():
     old = replace(OLD, mounts=OLD.mounts + mounts, own_environment=variables, networks={"shop_default": True})
     old = replace(old, memory=2**30, cpus=1.5, shm_size=2**30, dns=("10.0.0.2",), dns_search=("example.org",))
     found = planned(old, replace(SERVER, connects_out=True))
-    assert ClusterSpec.from_toml(tomllib.loads(plan.files(found)["haop.toml"])).compose == ComposeSpec(
+    assert ClusterSpec.from_toml(tomllib.loads(plan.project_files(found)["haop.toml"])).compose == ComposeSpec(
         image="postgres:17",
         memory="1024m",
         cpus=1.5,
@@ -336,7 +350,7 @@ def test_nodes_get_what_the_server_could_reach():
         dns=("10.0.0.2",),
         dns_search=("example.org",),
     )
-    assert re.findall("SERVER_ENV_.*", plan.files(found)[".env"]) == ["SERVER_ENV_TZ='Asia/Tokyo'"]
+    assert re.findall("SERVER_ENV_.*", plan.project_files(found)[".env"]) == ["SERVER_ENV_TZ='Asia/Tokyo'"]
     remarks = {each.code: each.message.rpartition(" ")[2] for each in found.remarks}
     assert (remarks["mounts"], remarks["variables-left"], "not-internal" in remarks) == ("/scratch", "KEY", True)
     assert planned(old).spec.compose.networks == ()
@@ -351,12 +365,12 @@ def test_nodes_get_what_the_server_could_reach():
     ],
 )
 def test_ways_to_the_server_that_would_be_lost_are_refused(change, sharing, code):
-    assert [each.code for each in of_service(replace(OLD, **change), {}, sharing)] == [code]
+    assert [each.code for each in service_problems(replace(OLD, **change), {}, sharing)] == [code]
 
 
 def test_adopted_cluster_gets_only_the_defaults_for_replication_and_for_the_log():
     spec = planned().spec
-    rendered = rendering.stack(spec, {node.name: Endpoint(node.name, 5432) for node in spec.nodes}, ())[
+    rendered = rendering.stack_files(spec, {node.name: Endpoint(node.name, 5432) for node in spec.nodes}, ())[
         "postgresql.conf"
     ]
     of_haop = {*re.findall(r"(?m)^(\w+) =", rendered)} - spec.parameters.keys()
@@ -382,7 +396,7 @@ def test_endpoint_port_is_compared_with_the_published_one(port, published, sever
     project = ComposeProject(name="shop", folder="/shop", files=())
     lines = Override(project=project, service="db", file="compose.yaml", copy=None, text="")
     bindings = {"5432/tcp": [{"HostPort": each} for each in published], "80/tcp": [{"HostPort": "5433"}]}
-    assert [each.severity.name for each in of_port(port, lines, bindings)] == severities
+    assert [each.severity.name for each in port_findings(port, lines, bindings)] == severities
 
 
 @pytest.mark.parametrize(("named_alone", "is_warned"), [("db", True), ("shop-db-1", False), (None, False)])

@@ -21,7 +21,7 @@ def appended_to_second_file(folder: Path) -> Override:
 
 
 def test_after_a_forgotten_file_the_hint_has_the_whole_start(folder):
-    [finding] = findings._replaced(appended_to_second_file(folder), {"Labels": {}, "Image": "postgres"})
+    [finding] = findings._service_replaced(appended_to_second_file(folder), {"Labels": {}, "Image": "postgres"})
     assert "docker compose -p shop -f compose.yaml -f production.yaml up --detach" in str(finding.hint)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from haop import adoption
-from haop.adoption.facts import NOTE
+from haop.adoption.facts import MOVED_NOTE
 
 FILES = {"PG_VERSION": "17\n", "global/pg_control": "control", "base/1/2": "rows", "postgresql.conf": "a = 1"}
 SETTINGS = {"postgresql.auto.conf": "work_mem = 8MB"}
@@ -21,7 +21,14 @@ trap 'if [ "$BASHPID" = $$ ]; then cp -a "$VOLUME" "$COPIES/$((step += 1))"; fi'
 
 def run(script, volume, before, after, copies=None):
     text = Path(adoption.__file__).with_name(script).read_text().replace("cd /volume", 'cd "$VOLUME"')
-    variables = {"VOLUME": str(volume), "BEFORE": before, "AFTER": after, "NOTE": NOTE, "CLUSTER": "ha", "SLOTS": "db2"}
+    variables = {
+        "VOLUME": str(volume),
+        "BEFORE": before,
+        "AFTER": after,
+        "NOTE": MOVED_NOTE,
+        "CLUSTER": "ha",
+        "SLOTS": "db2",
+    }
     variables |= {"ADOPTED_BEFORE": before, "ADOPTED_AFTER": after}
     text = text.replace("cat /settings.conf", "echo b = 2")
     environment = {**variables, "COPIES": str(copies), "PATH": os.environ["PATH"]}

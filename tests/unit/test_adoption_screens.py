@@ -9,7 +9,7 @@ import pytest
 from haop import catalogue
 from haop.adoption import adopt, lost_folder, plan, summary
 from haop.adoption.facts import Remark
-from haop.adoption.rules import Choices, DumpChoices, decide
+from haop.adoption.rules import Choices, DumpChoices, build_plan
 from haop.application.adoption_record import Dump, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
@@ -40,7 +40,7 @@ LONG = replace(
     memory=2**30,
 )
 TUNED = replace(SERVER, settings={"synchronous_commit": "off", "work_mem": "8MB"}, rules=("host all all all md5",))
-BRIEFS = {note.code: note.brief for note in catalogue.remarks("notes") if note.brief}
+BRIEFS = {note.code: note.brief for note in catalogue.adoption_remarks("notes") if note.brief}
 
 
 def adoption(old=OLD, server=SERVER, *, in_place=True, dump=False):
@@ -48,7 +48,7 @@ def adoption(old=OLD, server=SERVER, *, in_place=True, dump=False):
     if dump:
         old = replace(old, environment={**old.environment, "PG_MAJOR": "13"})
         choices = replace(choices, dump=DumpChoices(postgres=18, image=None, volume=f"{NAME}_adopted", rejected=()))
-    made = decide(old, server, choices, SERVER.databases[1], {"shop": "secret"})
+    made = build_plan(old, server, choices, SERVER.databases[1], {"shop": "secret"})
     if dump:
         made = replace(made, dump=Dump(version="13", restart="always", outage_seconds=754))
     if in_place:
@@ -68,7 +68,7 @@ def planning(monkeypatch, folder):
     """Lets the command find this plan, without Docker."""
 
     def use(made):
-        monkeypatch.setattr(lost_folder, "find", lambda *_: None)
+        monkeypatch.setattr(lost_folder, "find_lost_folder", lambda *_: None)
         monkeypatch.setattr(plan, "plan", lambda *_: (folder / NAME, made))
 
     return use
@@ -132,7 +132,7 @@ def test_notes_on_deletion_concern_the_volume_with_the_data(mounts, codes):
 @pytest.mark.parametrize("option", ["--nodes 3", "--backup b", "--name other", "--database other", "--first-port 2000"])
 def test_an_option_that_differs_from_the_adopted_cluster_gets_a_warning(haop, folder, planning, option):
     made = adoption(in_place=False)
-    write_project(folder / NAME, plan.files(made), made.protection)
+    write_project(folder / NAME, plan.project_files(made), made.protection)
     planning(replace(made.first_record(), done=True))
     assert haop("adopt", "db", "--nodes", "2", "--name", NAME, "--database", "shop", "--first-port", "15433").code == 0
     done = haop("adopt", "db", *option.split())
@@ -142,7 +142,7 @@ def test_an_option_that_differs_from_the_adopted_cluster_gets_a_warning(haop, fo
 @pytest.mark.parametrize("is_on", [False, True])
 def test_last_lines_name_the_protection_and_one_next_step(folder, is_on):
     protection = Protection(str(folder / "backups"), alerts="json://127.0.0.1") if is_on else Protection()
-    write_project(folder / NAME, plan.files(replace(adoption(), protection=protection)), protection)
+    write_project(folder / NAME, plan.project_files(replace(adoption(), protection=protection)), protection)
     spec, healthy = load(folder / NAME).spec, Assessment(None, (), Health.HEALTHY, {})
     covered, open_risks = "\n".join(summary.lines(spec, healthy, "haop")).split("not protected against")
     for word in ("backups", "alerts"):
@@ -156,7 +156,7 @@ def test_last_lines_name_the_protection_and_one_next_step(folder, is_on):
 
 
 def test_up_offers_an_adopted_application_no_new_address(folder):
-    project = write_project(folder / NAME, plan.files(adoption()))
+    project = write_project(folder / NAME, plan.project_files(adoption()))
     (line,) = connection_lines(SimpleNamespace(project=project))
     assert f"your application to {project.spec.application.service}, as before" in str(line)
 
@@ -175,5 +175,5 @@ def test_notes_and_errors_of_a_container_name_its_folder(haop, planning, monkeyp
 @pytest.mark.parametrize("is_possible", [False, True])
 def test_hot_copy_names_only_an_option_that_is_accepted(is_possible):
     choices = Choices(name=NAME, ports=(15433, 15434), in_place=True, can_stop_with_stack=is_possible)
-    remarks = decide(OLD, SERVER, choices, SERVER.databases[1], {"shop": "secret"}).remarks
+    remarks = build_plan(OLD, SERVER, choices, SERVER.databases[1], {"shop": "secret"}).remarks
     assert ["--stop-with-stack" in each.hint for each in remarks if each.code == "hot-copy"] == [is_possible]

@@ -5,7 +5,7 @@ import pytest
 from haop.application import logins
 from haop.cli.output.follow import drilled
 from haop.follow.application.readiness import Problem, Readiness
-from haop.follow.drill import Proof
+from haop.follow.drill import FollowerDrillResult
 from haop.postgres import roles
 
 VERIFIERS = {"shop": roles.verifier("n$w")}
@@ -14,7 +14,7 @@ VERIFIERS = {"shop": roles.verifier("n$w")}
 def accepted(service, verifiers=VERIFIERS, *, of_database="n$$w", **rest):
     database = {"environment": {"POSTGRES_PASSWORD": of_database}, "networks": {"default": {"aliases": ["sql"]}}}
     config = {"services": {"db": database, "app": service}, **rest}
-    return [each.is_accepted for each in logins.examine(config, "db", verifiers)]
+    return [each.is_accepted for each in logins.check_logins(config, "db", verifiers)]
 
 
 @pytest.mark.parametrize(("password", "other"), [("n$$w", "old"), ("old", "n$$w")])
@@ -62,6 +62,8 @@ def test_password_that_cannot_be_read_is_unknown():
 @pytest.mark.parametrize(("copies_files", "code", "word"), [(True, 3, "failed"), (False, 0, "warning")])
 def test_only_a_follower_with_the_copy_fails_for_its_application(copies_files, code, word):
     found = Readiness(copies_files=copies_files, problems=(Problem("image", "none", "pull"),), is_password_checked=True)
-    result = drilled(Proof(copy_seconds=1, last_commit=None, last_commit_age_seconds=None, application=found))
+    result = drilled(
+        FollowerDrillResult(copy_seconds=1, last_commit=None, last_commit_age_seconds=None, application=found)
+    )
     assert result.exit_code == code
     assert f"{word}: none" in result.text

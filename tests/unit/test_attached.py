@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from haop.errors import CommandFailed
-from haop.system.programs import attached
+from haop.system.programs import supervised
 from haop.system.waiting import wait_until
 
 PROGRAM = "echo $$ > {0}/pid; echo ready; exec sleep 1000"
@@ -21,7 +21,7 @@ def has_exited(folder: Path) -> bool:
 
 
 def test_attached_process_runs_while_the_context_is_open(tmp_path: Path) -> None:
-    with attached(("sh", "-c", PROGRAM.format(tmp_path)), environment={}, ready="ready"):
+    with supervised(("sh", "-c", PROGRAM.format(tmp_path)), environment={}, ready="ready"):
         assert not has_exited(tmp_path)
     wait_until(lambda: has_exited(tmp_path), deadline=10, waiting_for="its end")
 
@@ -42,4 +42,4 @@ def test_attached_process_exits_when_its_parent_is_killed(tmp_path: Path) -> Non
 
 def test_early_exit_of_an_attached_process_reports_its_stderr() -> None:
     with pytest.raises(CommandFailed, match="sh failed: port taken"):
-        attached(("sh", "-c", "echo port taken >&2"), environment={}, ready="ready").__enter__()
+        supervised(("sh", "-c", "echo port taken >&2"), environment={}, ready="ready").__enter__()

@@ -10,11 +10,11 @@ from haop import catalogue
 from haop.model.finding import Finding, Severity
 from haop.monitoring import alerts
 
-ENTRIES = {**catalogue.of_status(), **catalogue.of_doctor()}
+ENTRIES = {**catalogue.status_entries(), **catalogue.doctor_entries()}
 
 
 def test_no_code_has_two_entries():
-    assert not catalogue.of_status().keys() & catalogue.of_doctor().keys()
+    assert not catalogue.status_entries().keys() & catalogue.doctor_entries().keys()
 
 
 def test_every_entry_is_complete_and_names_what_exists():
@@ -53,5 +53,5 @@ def test_finding_raises_the_alert_that_its_entry_names(code):
 
 
 def test_every_error_of_status_raises_an_alert():
-    errors = (entry for entry in catalogue.of_status().values() if Severity.ERROR in entry.severities)
+    errors = (entry for entry in catalogue.status_entries().values() if Severity.ERROR in entry.severities)
     assert [entry.code for entry in errors if not entry.alerts] == []

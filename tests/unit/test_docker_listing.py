@@ -37,7 +37,7 @@ def stack(client):
 
 def move(client):
     old = OldContainerClient(client)
-    old._in_volume = lambda *_: (0, "")
+    old._run_in_volume = lambda *_: (0, "")
     old.move("old", "postgres:17", SimpleNamespace(volume="shop_db1"), "shop")
 
 

@@ -36,9 +36,9 @@ from haop.model.diagnosis import (
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.model.service import DiskFacts
-from haop.model.settings import Pending
+from haop.model.settings import PendingSetting
 from haop.operations.status import Assessment
-from haop.postgres.connection import reason
+from haop.postgres.connection import error_summary
 from haop.project import Project, Secrets
 from haop.system.clock import SYSTEM_CLOCK
 from haop.web.config import Passwords, Redis, Web
@@ -275,7 +275,9 @@ def all_stopped(facts: Facts) -> Facts:
 
 E, W, I = Severity.ERROR, Severity.WARNING, Severity.INFO  # noqa: E741 - short, for the table
 GONE = Gap("db2: stopped")
-LOCKED = Gap(f"db2: {reason(psycopg.OperationalError('password authentication failed'))}", is_password_rejected=True)
+LOCKED = Gap(
+    f"db2: {error_summary(psycopg.OperationalError('password authentication failed'))}", is_password_rejected=True
+)
 anonymous = MountFacts(kind="volume", source="0" * 64, target="/var/lib/postgresql")
 folder = MountFacts(kind="bind", source="/Users/me/data", target="/var/lib/postgresql")
 
@@ -369,7 +371,13 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ("settings-lower", setting("db1", max_connections="200"), E, "db2", "max_connections is 100 on db2, 200 on"),
     ("settings-lower", setting("db2", max_locks_per_transaction="10"), E, "db2", "max_locks_per_transaction is 10"),
     ("settings-overridden", server("db1", overridden=("work_mem",)), W, "db1", "work_mem"),
-    ("restart-needed", server("db2", pending=(Pending("max_connections", "100", "200"),)), I, "db2", "100 → 200"),
+    (
+        "restart-needed",
+        server("db2", pending=(PendingSetting("max_connections", "100", "200"),)),
+        I,
+        "db2",
+        "100 → 200",
+    ),
     ("password-encryption", setting("db1", password_encryption="md5"), W, "db1", "password_encryption is md5"),
     ("listens-beyond-loopback", setting("db1", listen_addresses="127.0.0.1, 10.0.0.1"), W, "db1", "10.0.0.1"),
     ("hba-weak", server("db1", rules=(rule(3, "all", method="trust"), rule(4, "replication"))), E, "db1", "line 3"),
@@ -503,18 +511,22 @@ def test_every_check_has_a_case_and_an_explanation() -> None:
     codes = [check.code for check in REGISTRY]
     assert len(codes) == len(set(codes))
     assert {case[0] for case in CASES} == set(codes)
-    assert set(codes) == {*catalogue.of_status(), *catalogue.of_doctor()} - {"host-silent"}, "only a notifier sees it"
+    assert set(codes) == {*catalogue.status_entries(), *catalogue.doctor_entries()} - {"host-silent"}, (
+        "only a notifier sees it"
+    )
 
 
 def test_the_catalogue_has_the_severity_of_each_case() -> None:
-    judged = catalogue.of_doctor().keys() - {check.code for check in UNREPLICATED}  # their cases invent a finding
+    judged = catalogue.doctor_entries().keys() - {check.code for check in UNREPLICATED}  # their cases invent a finding
     own = [(code, severity) for code, _, severity, *_ in CASES if code in judged]
-    assert [case for case in own if case[1] not in catalogue.of_doctor()[case[0]].severities] == []
+    assert [case for case in own if case[1] not in catalogue.doctor_entries()[case[0]].severities] == []
 
 
 def test_each_hazard_has_an_alert_and_no_other_finding_of_doctor() -> None:
     """The guard runs only the rules of the hazards."""
-    assert {code for code, entry in catalogue.of_doctor().items() if entry.alerts} == {each.code for each in HAZARDS}
+    assert {code for code, entry in catalogue.doctor_entries().items() if entry.alerts} == {
+        each.code for each in HAZARDS
+    }
 
 
 def test_a_finding_of_status_is_shown_on_a_runtime_that_has_no_check_for_it() -> None:

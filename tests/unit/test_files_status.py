@@ -116,9 +116,11 @@ def exchange(tmp_path, monkeypatch):
     def run(state, *, is_on=True):
         source, follower = link(Stage.SOURCE, is_on), link(Stage.FOLLOWER, is_on)
         sync_status.write(tmp_path / Stage.FOLLOWER, state)
-        monkeypatch.setattr(channel, "ask", lambda _, __, request: source.answer(json.loads(channel.line(request))))
+        monkeypatch.setattr(
+            channel, "ask", lambda _, __, request: source.answer(json.loads(channel.encode_line(request)))
+        )
         follower.take_turn()
-        return [pairing.contact(tmp_path / stage) for stage in (Stage.SOURCE, Stage.FOLLOWER)]
+        return [pairing.read_contact(tmp_path / stage) for stage in (Stage.SOURCE, Stage.FOLLOWER)]
 
     monkeypatch.setattr(Exchange, "observe", lambda _: None)
     return run

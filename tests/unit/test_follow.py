@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from haop.errors import Refused
-from haop.follow import configuration, divergence, findings, roles
+from haop.follow import config_merge, divergence, findings, roles
 from haop.follow.remote import Remote
 from haop.state.core.pairing import Contact, Pairing, Position, Report, Stage
 
@@ -34,7 +34,7 @@ def test_cluster_that_has_yielded_follows_only_if_its_last_record_has_arrived(is
 def test_changes_of_the_source_arrive_and_those_of_the_follower_stay():
     own = BASE.replace('"shop"', '"shop-follower"').replace('"4MB"', '"1MB"  # less memory')
     theirs = BASE.replace("async", "sync").replace("4MB", "8MB") + '"auto_explain.log_analyze" = "on"\n\n[notify]\n'
-    text = configuration.merged(BASE, own, theirs)
+    text = config_merge.merged_config(BASE, own, theirs)
     assert "# less memory" in text
     assert tomllib.loads(text) == {
         "cluster": {"name": "shop-follower", "durability": "sync"},
@@ -54,19 +54,21 @@ def test_changes_of_the_source_arrive_and_those_of_the_follower_stay():
     ],
 )
 def test_a_changed_value_of_any_form_arrives(old, new):
-    text = configuration.merged(f"{BASE}{old}\n", f"{BASE}{old}  # mine\n", f"{BASE}{new}\n")
+    text = config_merge.merged_config(f"{BASE}{old}\n", f"{BASE}{old}  # mine\n", f"{BASE}{new}\n")
     assert text == f"{BASE}{new}  # mine\n"
 
 
 def test_own_keys_stay_if_the_source_has_only_dotted_ones_left():
-    text = configuration.merged(BASE, f"{BASE}jit = false\n", BASE.replace('work_mem = "4MB"', "cron.log_run = true"))
+    text = config_merge.merged_config(
+        BASE, f"{BASE}jit = false\n", BASE.replace('work_mem = "4MB"', "cron.log_run = true")
+    )
     assert tomllib.loads(text)["postgres"]["parameters"] == {"jit": False, "cron": {"log_run": True}}
 
 
 def test_passwords_arrive_but_not_the_cluster_id():
     base = "CLUSTER_ID=a\nA_PASSWORD=old\nGONE=1\nOWN=1\n"
     own, theirs = base.replace("OWN=1", "OWN=2"), "CLUSTER_ID=b\nA_PASSWORD='n\\1ew'\nOWN=3\nNEW=1\n"
-    merged = configuration.merged_variables(base, own, theirs)
+    merged = config_merge.merged_variables(base, own, theirs)
     assert merged.split() == ["CLUSTER_ID=a", "A_PASSWORD='n\\1ew'", "OWN=2", "NEW=1"]
 
 

@@ -18,7 +18,7 @@ def test_only_the_announced_exit_of_the_guard_is_left_out(tmp_path, monkeypatch,
     runtime = SimpleNamespace(unexpected_exits=lambda: exits)
     monkeypatch.setattr(logs.Cluster, "of", lambda _: SimpleNamespace(runtime=runtime))
     monkeypatch.setattr(logs.audit, "remote_events", lambda _: [])
-    for now, step in ((100, guard_exit.announce), (105, guard_exit.note_start)):
+    for now, step in ((100, guard_exit.announce), (105, guard_exit.record_start)):
         with monkeypatch.context() as patch:
             patch.setattr(time, "time", lambda now=now: now)
             step(project)

@@ -30,7 +30,7 @@ def stopped(tmp_path, monkeypatch):
     project = SimpleNamespace(
         is_state_directory_lost=False, records=tmp_path / ".haop", spec=SimpleNamespace(nodes=nodes)
     )
-    guard_hold.prepare(project)
+    guard_hold.create_lock_files(project)
     guard_hold.pause(project, None, PAUSE_STOPPED)
     monkeypatch.setattr(stops, "time", SimpleNamespace(monotonic=lambda: docker.now))
     return stops.Stops(SimpleNamespace(project=project, runtime=docker)), docker
@@ -53,7 +53,7 @@ def pause_after_start(stopped):
     watcher, docker = stopped
     docker.running = {"db1", "db2"}
     assert watcher.is_stopped()
-    return guard_hold.paused(watcher._cluster.project)
+    return guard_hold.current_pause(watcher._cluster.project)
 
 
 @pytest.mark.parametrize("reasons", [[PAUSE_STOPPED], [PAUSE_REPLACING, PAUSE_DOWN]], ids=len)

@@ -41,7 +41,7 @@ def test_host_names_are_not_put_into_pg_hba():
 
 def test_new_project_allows_no_other_network(tmp_path):
     wishes = InitOptions(engine="patroni", postgres=17, hosts=("h1=ssh://ops@h1,10.0.0.1",))
-    written = rendering.project(specification(tmp_path, wishes, "hosts"))["haop.toml"]
+    written = rendering.project_files(specification(tmp_path, wishes, "hosts"))["haop.toml"]
     assert tomllib.loads(written)["patroni"]["allow"] == []
 
 
@@ -55,12 +55,14 @@ def test_new_project_allows_no_other_network(tmp_path):
     ([{"host 10.0.0.1": Entry(HOSTS, "former"), "host 10.0.0.9": ANA}], {}, {"host 10.0.0.1": Entry(HOSTS, "former")}),
 ], ids=["first", "second", "same", "moved", "host was off", "new password", "host removed"])  # fmt: skip
 def test_an_operator_changes_only_its_own_entry(lists, seen, expected):
-    assert admission.without_revoked(admission.merged(lists, seen, spec().hosts, "now"), "now") == expected
+    assert admission.without_revoked(admission.merge_allowlists(lists, seen, spec().hosts, "now"), "now") == expected
 
 
 def test_failed_ssh_call_removes_no_address():
     before = {"host 10.0.0.1": Entry(("10.0.0.1/32", "10.0.0.101/32"), "now"), "ana": Entry(("10.1.0.1/32",), "now")}
-    assert admission.merged([before], {"host 10.0.0.1": ["10.0.0.1"], "ana": []}, spec().hosts, "now") == before
+    assert (
+        admission.merge_allowlists([before], {"host 10.0.0.1": ["10.0.0.1"], "ana": []}, spec().hosts, "now") == before
+    )
 
 
 def test_former_address_is_removed_from_pg_hba():

@@ -170,7 +170,9 @@ def source(folder, runtime, changes=()):
 
 def moved(old, **options):
     folder = old.root.with_name("new")
-    files, invalid = configuration.files(old, folder, InitOptions(**{"nodes": 3, "hosts": NEW_HOSTS, **options}))
+    files, invalid = configuration.project_files(
+        old, folder, InitOptions(**{"nodes": 3, "hosts": NEW_HOSTS, **options})
+    )
     new = write_project(folder, files)
     return new, differences.between(old, new, {**configuration.REASONS, **invalid})
 

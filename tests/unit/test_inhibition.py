@@ -13,7 +13,7 @@ from haop.model.hint import Command, Hint, only_up
 from haop.monitoring.alerts import alert_of
 from tests.observed import cluster, stopped
 
-ENTRIES = catalogue.of_status()
+ENTRIES = catalogue.status_entries()
 CAUSES = [entry for entry in ENTRIES.values() if entry.hides or entry.remedies or entry.prevents]
 
 

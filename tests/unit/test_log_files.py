@@ -109,7 +109,7 @@ def test_log_symlink_is_not_followed(home: Path) -> None:
     with pytest.raises(HaopError, match=r"db1/log.* is a symbolic link"):
         _past(home)
     with pytest.raises(HaopError, match="is a symbolic link"):
-        private_files.opened(home, "db1", "log", os.O_RDWR | os.O_APPEND | os.O_CREAT)
+        private_files.open_nofollow(home, "db1", "log", os.O_RDWR | os.O_APPEND | os.O_CREAT)
     assert secret.read_text() == _entry(1, "secret")
     (home / "db1" / "log").unlink()
     os.mkfifo(home / "db1" / "log")  # opening it would block
@@ -119,4 +119,4 @@ def test_log_symlink_is_not_followed(home: Path) -> None:
     (home / "db1").rename(home / "db3")
     (home / "db1").symlink_to(home / "db3")
     with pytest.raises(HaopError, match="is a symbolic link"):
-        private_files.opened(home, "db1", "log", os.O_RDWR | os.O_APPEND | os.O_CREAT)
+        private_files.open_nofollow(home, "db1", "log", os.O_RDWR | os.O_APPEND | os.O_CREAT)

@@ -11,8 +11,8 @@ from haop.docker import helpers
 from haop.endpoint import findings, rehearsal
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint
-from haop.move.plan import Plan
-from haop.move.request import Outcome
+from haop.move.plan import MovePlan
+from haop.move.request import MoveOutcome
 from haop.move.stage import Stage, stage_of
 from haop.project import intent, load, moved
 from haop.state.core.move import Arrival, Departure
@@ -102,5 +102,5 @@ def test_a_moved_service_is_missed_only_if_no_node_has_its_session(containers, s
 
 def test_document_has_the_public_keys():
     """The tour of tests/releases moves no cluster."""
-    document = result(Outcome(Plan(source=Path("/old"), target=Path("/new")))).document
+    document = result(MoveOutcome(MovePlan(source=Path("/old"), target=Path("/new")))).document
     assert {f"move: {key}" for key in keys(document)} == golden.read("json-move")

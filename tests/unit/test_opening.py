@@ -64,9 +64,9 @@ def started(folder, monkeypatch):
         texts = files(name, f"id-{name}")
         project = write_project(folder / name, {**texts, CONFIG: texts[CONFIG] + more})
         applied.stage(project, dict)
-        applied.publish(project.state_directory / "applied" / "project", applied.staged(project), private=True)
+        applied.publish(project.state_directory / "applied" / "project", applied.read_staged(project), private=True)
         (project.state_directory / "name").write_text(name)
-        migration.run(project, project.root)
+        migration.migrate_if_needed(project, project.root)
         (project.state_directory / "guard" / "lock").touch()
         return project.root
 
@@ -138,7 +138,7 @@ def test_follower_ignores_the_files_of_its_source(started, knows_folder):
     pairing.write(project.records, Pairing(stage=Stage.FOLLOWER, peer="first"))
     PEER_FILES.write(project, theirs)
     if not knows_folder:
-        project_folder.remember(project, None)
+        project_folder.write(project, None)
     overwrite(project.root, theirs)
     wanted = desired_configuration.read(load(project.root))
     assert (wanted.project.spec.name, wanted.project.spec.follows, wanted.changes) == ("second", True, {})
@@ -148,7 +148,7 @@ def test_follower_ignores_the_files_of_its_source(started, knows_folder):
 def test_older_folder_undoes_no_relation_and_no_upgrade(started):
     project = load(started("shop", "[follow]\nport = 5441\n"))
     pairing.write(project.records, Pairing(stage=Stage.SOURCE, peer="second"))
-    data_version.remember(project)
+    data_version.write(project)
     overwrite(project.root, files("shop", "older"))
     change(project.root, "cluster", "postgres", 17)
     wanted = desired_configuration.read(load(project.root))
@@ -160,7 +160,7 @@ def test_own_edit_neither_applies_nor_drops_an_edit_of_the_user(started):
     root = started("shop")
     change(root, "cluster", "durability", "sync")
     edit = Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="postgres", value=17))
-    config_file.save_edits(project := loading.edited(load(root), edit))
+    config_file.save_edits(project := loading.with_edits(load(root), edit))
     found = [(each.spec.postgres, each.spec.durability) for each in (project, load_folder(root))]
     assert found == [(17, "async"), (17, "sync")]
 
@@ -171,18 +171,18 @@ def test_records_of_a_backup_are_set_aside(started):
     (project.dot_haop / "guard").mkdir()
     (project.dot_haop / "guard" / "pause.json").write_text("{}")
     (project.dot_haop / "moved.json").write_text('{"to": "/hosts", "primary": "db1", "last": "0/1"}')
-    migration.run(project)
+    migration.migrate_if_needed(project)
     assert ((project.records / "guard" / "pause.json").exists(), moved.departure(project)) == (False, None)
     assert len([*project.dot_haop.glob("stale-*/guard/pause.json")]) == 1
 
 
 def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, folder):
     project = load(started("shop"))
-    project_folder.remember(project, None)
+    project_folder.write(project, None)
     (project.records / "gathered").unlink()
     copy = shutil.copytree(project.root, folder / "copy", symlinks=True)
     moved.set_departure(project, departure := Departure("/hosts", "db1", "0/1"))
-    migration.run(load(copy))
-    migration.run(project, project.root)
+    migration.migrate_if_needed(load(copy))
+    migration.migrate_if_needed(project, project.root)
     shutil.rmtree(project.dot_haop)
     assert moved.departure(load(copy)) == moved.departure(load(project.root)) == departure

@@ -27,7 +27,7 @@ def planned(file):
 
 
 def merge_to(monkeypatch, **service):
-    monkeypatch.setattr(compose_project, "service", lambda *_: service)
+    monkeypatch.setattr(compose_project, "service_config", lambda *_: service)
 
 
 def test_lines_that_the_user_has_added_since_the_adoption_stay(planned, file, monkeypatch):

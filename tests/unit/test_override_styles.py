@@ -124,7 +124,7 @@ def test_edits_and_questions_do_not_depend_on_the_style(history, style):
         if "extends" not in before:  # a comment within that key goes with it
             assert text.count("mine") == before.count("mine"), name
     assert override_text.port(text) == 5433
-    assert markers.LINES.fullmatch(text.encode())
+    assert markers.OVERRIDE_BLOCK.fullmatch(text.encode())
     text = override_text.as_further_document(text)
     assert (text.count("---"), meaning(text)) == (1, meaning(history[-1]))
     assert text.count("\r") == (text.count("\n") if style == "windows" else 0)

@@ -175,7 +175,7 @@ def test_other_mount_points_keep_the_volume_of_the_scripts():
     ],
 )
 def test_the_lines_name_an_image_only_if_the_service_has_another_than_the_nodes(nodes, declared, is_named):
-    assert database_image.for_override(spec(image=nodes), declared) == (nodes if is_named else None)
+    assert database_image.image_for_override(spec(image=nodes), declared) == (nodes if is_named else None)
 
 
 def test_an_extends_of_the_user_is_not_taken_for_that_of_an_earlier_release():
@@ -186,10 +186,10 @@ def test_an_extends_of_the_user_is_not_taken_for_that_of_an_earlier_release():
 @pytest.mark.parametrize("over_hosts", [False, True])
 def test_a_clone_gets_a_gitignore_and_an_edited_one_stays(tmp_path, over_hosts):
     file = tmp_path / ".gitignore"
-    gitignore.provide(tmp_path, spec(over_hosts=over_hosts))
+    gitignore.write_if_missing(tmp_path, spec(over_hosts=over_hosts))
     assert {".env", ".haop", ".gitignore"} <= {*file.read_text().splitlines()}
     file.write_text("*")
-    gitignore.provide(tmp_path, spec())
+    gitignore.write_if_missing(tmp_path, spec())
     assert file.read_text() == "*"
 
 

@@ -12,7 +12,7 @@ from haop.errors import ConnectionFailed
 from haop.model.finding import Severity
 from haop.model.service import Endpoint
 from haop.project import Event
-from haop.project.audit import promotions
+from haop.project.audit import promotion_events
 from tests.observed import cluster, primary, standby, stopped
 
 HEALTHY = cluster(primary("db1"), standby("db2"), standby("db3"))
@@ -63,7 +63,7 @@ def test_a_promotion_is_a_failover_unless_a_command_asked_for_it_or_the_primary_
         Event(at=at(minute).replace(second=5), actor="ops", action=action, outcome="done", duration_seconds=10)
         for minute, action in ((4, "switchover"), (5, "drill kill"))
     ]
-    assert [(event.at, event.action, event.node) for event in promotions(history, commands)] == [
+    assert [(event.at, event.action, event.node) for event in promotion_events(history, commands)] == [
         (at(2), "failover", "db2"),
         (at(3), "promotion", "db2"),
         (at(4), "promotion", "db1"),

@@ -29,9 +29,9 @@ def test_container_is_killed_by_a_python_without_pidfd_functions(monkeypatch):
 
 
 def test_process_that_has_exited_is_not_found():
-    with subprocess.Popen(("true",)) as process, FileIO(pidfd.of(process.pid)) as handle:
+    with subprocess.Popen(("true",)) as process, FileIO(pidfd.open_process(process.pid)) as handle:
         process.wait()
         with pytest.raises(ProcessLookupError):
             pidfd.kill(handle.fileno())
         with pytest.raises(ProcessLookupError):
-            pidfd.of(process.pid)
+            pidfd.open_process(process.pid)

@@ -49,11 +49,11 @@ def test_records_move_to_the_home_and_back_without_a_loss(tmp_path, monkeypatch)
 
     for _ in range(2):
         directory.gather(state, home)
-        assert {name: each.decode() for name, each in applied.of_folder(home).items()} == {**files, "gathered": ""}
+        assert {name: each.decode() for name, each in applied.read_folder(home).items()} == {**files, "gathered": ""}
     assert ((state / "guard" / "last").read_text(), directory.linked_from(state)) == ("db2", home)
 
     directory.delete(home, state)
-    assert {name: each.decode() for name, each in applied.of_folder(state).items()} == {**files, "tls/ca.key": "key"}
+    assert {name: each.decode() for name, each in applied.read_folder(state).items()} == {**files, "tls/ca.key": "key"}
     assert (home.exists(), [path for path in state.iterdir() if path.is_symlink()]) == (False, [])
 
 
@@ -71,7 +71,7 @@ def test_a_part_of_the_applied_copy_changes_with_one_link(tmp_path):
     applied.publish(part, {"a": b"1", "b/c": b"1"})
     first = (part / ".current").resolve()
     applied.publish(part, {"a": b"2"})
-    assert (applied.of_folder(part / ".current"), first.exists()) == ({"a": b"2"}, False)
+    assert (applied.read_folder(part / ".current"), first.exists()) == ({"a": b"2"}, False)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has locks that can be queried")
@@ -90,4 +90,4 @@ def test_the_holder_of_a_lock_is_found_although_its_process_id_means_nothing_her
         child.stdout.readline()
         assert locks.holder(tmp_path / "lock")["command"] == "up"
         child.kill()
-    assert (locks.read(tmp_path / "lock")["command"], locks.holder(tmp_path / "lock")) == ("up", None)
+    assert (locks.read_record(tmp_path / "lock")["command"], locks.holder(tmp_path / "lock")) == ("up", None)

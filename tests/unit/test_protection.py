@@ -6,14 +6,14 @@ from datetime import UTC, datetime
 import pytest
 
 from haop.application import data_mounts
-from haop.application.declared import DeclaredMount, DeclaredProject, Site
+from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject
 from haop.application.mount_limits import MountLimits
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Health
 from haop.cli.output import doctor
 from haop.doctor.examination import judge
 from haop.doctor.facts import ProtectionFacts
-from haop.doctor.gather_files import uncopied
+from haop.doctor.gather_files import unsynced_names
 from haop.doctor.protection import answers
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.model.config.sections import GuardSpec
@@ -112,5 +112,5 @@ def test_mount_has_no_copy_unless_the_follower_copies_it(copied, exclude, expect
     places = copied and SyncedMounts(
         places=[SyncedMount(name=each, location=each) for each in copied], user=0, group=0, private=()
     )
-    found = data_mounts.find(stack, Site("/srv/shop", "shop"), limits, [])
-    assert uncopied(*found, places, exclude) == (*expected, "/cache of web", "/home/ann", "/srv/key")
+    found = data_mounts.classify_mounts(stack, ComposeLocation("/srv/shop", "shop"), limits, [])
+    assert unsynced_names(*found, places, exclude) == (*expected, "/cache of web", "/home/ann", "/srv/key")

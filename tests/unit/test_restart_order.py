@@ -2,33 +2,33 @@
 
 import pytest
 
-from haop.model.settings import Pending, Restarts
+from haop.model.settings import PendingSetting, Restarts
 
 NODES = frozenset({"db1", "db2"})
-RAISED, LOWERED = Pending("max_connections", "100", "200"), Pending("max_worker_processes", "8", "4")
-OTHER = Pending("shared_buffers", "128MB", "64MB")
+RAISED, LOWERED = PendingSetting("max_connections", "100", "200"), PendingSetting("max_worker_processes", "8", "4")
+OTHER = PendingSetting("shared_buffers", "128MB", "64MB")
 
 
-def restarts_for(*pending: Pending, outdated: tuple[str, ...] = ()) -> Restarts:
+def restarts_for(*pending: PendingSetting, outdated: tuple[str, ...] = ()) -> Restarts:
     return Restarts(settings={"db1": pending, "db2": pending}, outdated=outdated)
 
 
 @pytest.mark.parametrize(
     ("setting", "lowered"),
     [
-        (Pending("max_connections", "100", "200"), False),
-        (Pending("max_connections", "100", "50"), True),
-        (Pending("max_connections", "100", "0x20"), True),
-        (Pending("max_locks_per_transaction", "64", "63"), True),
-        (Pending("max_prepared_transactions", "10", "0"), True),
-        (Pending("max_wal_senders", "22", "10"), True),
-        (Pending("max_worker_processes", "8", "4"), True),
-        (Pending("max_connections", "100", "1e1"), False),  # not understood: the order that is always safe
-        (Pending("shared_buffers", "128MB", "64MB"), False),
-        (Pending("max_replication_slots", "22", "10"), False),  # a standby may have less of it
+        (PendingSetting("max_connections", "100", "200"), False),
+        (PendingSetting("max_connections", "100", "50"), True),
+        (PendingSetting("max_connections", "100", "0x20"), True),
+        (PendingSetting("max_locks_per_transaction", "64", "63"), True),
+        (PendingSetting("max_prepared_transactions", "10", "0"), True),
+        (PendingSetting("max_wal_senders", "22", "10"), True),
+        (PendingSetting("max_worker_processes", "8", "4"), True),
+        (PendingSetting("max_connections", "100", "1e1"), False),  # not understood: the order that is always safe
+        (PendingSetting("shared_buffers", "128MB", "64MB"), False),
+        (PendingSetting("max_replication_slots", "22", "10"), False),  # a standby may have less of it
     ],
 )
-def test_lowered_hot_standby_parameter_is_detected(setting: Pending, lowered: bool) -> None:
+def test_lowered_hot_standby_parameter_is_detected(setting: PendingSetting, lowered: bool) -> None:
     assert setting.lowered is lowered
 
 

@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from haop.postgres.roles import is_verifier, matches, verifier
+from haop.postgres.roles import is_verifier, password_matches, verifier
 
 
 @pytest.fixture(scope="module")
@@ -19,6 +19,6 @@ def libpq() -> psycopg.pq.abc.PGconn:
 def test_saslprep_matches_libpq(libpq: psycopg.pq.abc.PGconn, password: str) -> None:
     theirs = libpq.encrypt_password(password.encode(), b"shop", b"scram-sha-256").decode()
     assert is_verifier(theirs)
-    assert matches(theirs, "shop", password)
-    assert not matches(theirs, "shop", f"{password}x")
-    assert matches(verifier(password), "shop", password)
+    assert password_matches(theirs, "shop", password)
+    assert not password_matches(theirs, "shop", f"{password}x")
+    assert password_matches(verifier(password), "shop", password)

@@ -96,7 +96,7 @@ def test_promotion_on_a_full_disk_still_skips_a_timeline(tmp_path: Path, monkeyp
     """If restore_command fails, the server takes the number of another node's timeline."""
     commands = []
     monkeypatch.setattr(replication, "standby_position", lambda _: Mock(timeline=1))
-    monkeypatch.setattr(replication, "override", lambda _, _name, value: commands.append(value))
+    monkeypatch.setattr(replication, "override_setting", lambda _, _name, value: commands.append(value))
     monkeypatch.setattr(replication, "restore_overrides", lambda _: None)
     with replication.above_timeline(Mock(execute=lambda _: Mock(fetchone=lambda: None)), 2):
         (command,) = commands

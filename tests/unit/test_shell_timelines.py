@@ -6,7 +6,7 @@ import pytest
 
 from haop.backup.repository import History
 from haop.model.lsn import Lsn
-from haop.postgres.observe import forks
+from haop.postgres.observe import parse_timeline_history
 from haop.postgres.wal import WalLayout
 from tests.shell import BACKUP, NODE, call
 
@@ -59,7 +59,7 @@ def test_segment_name(text: str, size: int) -> None:
 def test_fork_of_each_timeline(text: str) -> None:
     found = call(NODE, 'for each in $(seq 13); do echo "$each $(fork_of "$each")"; done', history=text)
     ends = {int(row[0]): row[1] for line in found.splitlines() if (row := line.split())[1:]}
-    assert ends == {fork.timeline: str(fork.at) for fork in forks(text)}
+    assert ends == {fork.timeline: str(fork.at) for fork in parse_timeline_history(text)}
 
 
 def test_fork_of_a_restored_node_is_not_an_end_that_it_never_reached(tmp_path: Path) -> None:
@@ -95,7 +95,7 @@ def test_segments_in_a_history(timeline: int, text: str) -> None:
 @each_history
 def test_backups_outside_a_history(tmp_path: Path, timeline: int, text: str) -> None:
     history = parsed(timeline, text)
-    near_forks = [Lsn(fork.at.position + offset) for fork in forks(text) for offset in (-8, 0, 8)]
+    near_forks = [Lsn(fork.at.position + offset) for fork in parse_timeline_history(text) for offset in (-8, 0, 8)]
     backups = {f"{each}-{end.position}": (each, end) for each in (1, 2, 3, timeline) for end in near_forks}
     (tmp_path / "backups").mkdir()
     for name, (each, end) in backups.items():

@@ -16,7 +16,7 @@ def found(folder, name, content):
         (folder / each).touch()
     (folder / name).parent.mkdir(parents=True, exist_ok=True)
     (folder / name).write_bytes(content if isinstance(content, bytes) else content.encode())
-    return {" ".join(Path(file).name for file in call.files) for call in start_scripts.calls(folder)}
+    return {" ".join(Path(file).name for file in call.files) for call in start_scripts.compose_calls(folder)}
 
 
 @pytest.mark.parametrize(("name", "text", "expected"), [

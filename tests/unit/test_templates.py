@@ -2,7 +2,7 @@
 
 import re
 
-from haop.system.files import shipped, sources
+from haop.system.files import shipped, template_sources
 
 TEMPLATES = shipped("templates")
 
@@ -20,4 +20,4 @@ def test_plain_shell_files_have_no_jinja() -> None:
 def test_sources_of_a_script_include_its_plain_files() -> None:
     """Their hash marks a running pooler as outdated."""
     common = {TEMPLATES / "common" / name for name in ("lib.sh", "log.sh", "role.sh")}
-    assert {*TEMPLATES.glob("pooler/*.sh*"), *common} == {*sources("pooler/pooler.sh.j2")}
+    assert {*TEMPLATES.glob("pooler/*.sh*"), *common} == {*template_sources("pooler/pooler.sh.j2")}

@@ -23,7 +23,7 @@ def find(monkeypatch, declared, of_nodes):
         image_environment=lambda _: ["PG_MAJOR=17", f"PGDATA={DATA}"],
         run_once=lambda image, _: (int("alpine" not in image), ""),
     )
-    return destination.find(cluster, Mock(dump=None, taken=Mock(volume="app_data")), "17", NO_PROGRESS)
+    return destination.undo_destination(cluster, Mock(dump=None, taken=Mock(volume="app_data")), "17", NO_PROGRESS)
 
 
 def test_another_c_library_is_refused_also_with_the_adopted_version(monkeypatch):

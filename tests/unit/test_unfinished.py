@@ -81,7 +81,7 @@ def test_hints_name_only_commands_that_are_allowed(project, first, second):
     other = Finding(
         code="no-primary", severity=Severity.ERROR, message="", hint=Hint("haop up, or haop failover", "up", "failover")
     )
-    found = unfinished.with_hints_that_lead_out(project, [other, *unfinished.findings(project)])
+    found = unfinished.with_usable_hints(project, [other, *unfinished.findings(project)])
     commands = [each for finding in found for each in re.findall(r"haop (?!-C)(\w+(?: --undo)?)", finding.hint or "")]
     assert commands
     for command in commands:
@@ -101,13 +101,13 @@ def test_hints_name_only_commands_that_are_allowed(project, first, second):
 def test_node_that_an_interrupted_command_has_left_fenced_needs_only_its_repair(project, state, node, hint, expected):
     STATES[state](project)
     fenced = Finding(code="fenced", severity=Severity.ERROR, node=node, message="", hint=Hint(hint, hint.split()[1]))
-    assert unfinished.with_hints_that_lead_out(project, [fenced, *unfinished.findings(project)])[0].hint == expected
+    assert unfinished.with_usable_hints(project, [fenced, *unfinished.findings(project)])[0].hint == expected
 
 
 def test_adoption_that_has_moved_the_data_is_completed_by_adopt_and_not_by_up(project):
     STATES["switched adoption"](project)
     absent = Finding(code="unreachable", severity=Severity.ERROR, node="db2", message="", hint=only_up())
-    found = unfinished.with_hints_that_lead_out(project, [absent, *unfinished.findings(project)])
+    found = unfinished.with_usable_hints(project, [absent, *unfinished.findings(project)])
     assert [each.hint for each in found] == [f"complete it: haop adopt db {project.root}"] * 2
     assert found[1].severity is Severity.INFO, "a cluster that works keeps its exit code"
     unfinished.require_allowed(project, "up", changing=True)
@@ -139,13 +139,13 @@ def test_records_of_earlier_releases_open(project):
 
 def test_declared_command_decides_and_not_the_text(project):
     STATES["undo"](project)
-    assert unfinished.leading_out(project, Hint("start the nodes", "up")) == "complete it: haop adopt --undo"
-    assert unfinished.leading_out(project, "delete /srv/haop up") == "delete /srv/haop up"
+    assert unfinished.usable_hint(project, Hint("start the nodes", "up")) == "complete it: haop adopt --undo"
+    assert unfinished.usable_hint(project, "delete /srv/haop up") == "delete /srv/haop up"
 
 
 def test_stored_hint_of_a_failed_step_still_leads_out(project):
     failures = {replacement.Task.ARCHIVE: replacement.Failure("no disk", Hint("mount it; then: haop up", "up"))}
     replacement.write(project, replacement.Replacement(by="restore", tasks=tuple(failures), failures=failures))
     STATES["undo"](project)
-    found = unfinished.with_hints_that_lead_out(project, [*unfinished.findings(project)])
+    found = unfinished.with_usable_hints(project, [*unfinished.findings(project)])
     assert [each.hint for each in found if each.code == "step-failed"] == ["complete it: haop adopt --undo"]

@@ -13,7 +13,7 @@ import psycopg
 from haop.cluster import Cluster
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.project import load, load_folder
-from haop.system.waiting import meanwhile, wait_until
+from haop.system.waiting import repeat_in_background, wait_until
 from haop.upgrade import configuration
 from haop.upgrade.records import Programs
 from tests import support
@@ -55,7 +55,7 @@ def programs(runtime, major):
 
 def write_programs(project, wanted):
     config = project.root / "haop.toml"
-    config.write_text(configuration.edited(config.read_text(), wanted))
+    config.write_text(configuration.config_with_programs(config.read_text(), wanted))
 
 
 def to(runtime, major):
@@ -174,7 +174,7 @@ def writing(cluster, **address):
             ledger.times.append(time.monotonic())
 
     try:
-        with meanwhile(write, itertools.repeat(0.02), name="writer"):
+        with repeat_in_background(write, itertools.repeat(0.02), name="writer"):
             ledger.await_write()
             yield ledger
     finally:

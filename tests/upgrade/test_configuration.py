@@ -5,7 +5,7 @@ import pytest
 from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import ClusterSpec
-from haop.upgrade.configuration import edited, target
+from haop.upgrade.configuration import config_with_programs, target_programs
 from haop.upgrade.records import Programs
 
 pytestmark = pytest.mark.quick
@@ -23,20 +23,20 @@ image = "r"
 
 @pytest.mark.parametrize("text", [TEXT, TEXT.replace("\n", "\r\n"), f"\ufeff{TEXT}"])
 def test_only_the_values_change(text):
-    changed = edited(text, Programs(18, "postgres:18"))
+    changed = config_with_programs(text, Programs(18, "postgres:18"))
     assert changed == text.replace("15", "18")
-    assert edited(changed, Programs(15, "postgres:15")) == text
+    assert config_with_programs(changed, Programs(15, "postgres:15")) == text
 
 
 def test_key_is_added_and_removed():
     text = '[cluster]\npostgres = "16"\n[local]\n# bindir = "/a"\n'
-    added = edited(text, Programs(17, bindir='/opt/"pg" 17'))
+    added = config_with_programs(text, Programs(17, bindir='/opt/"pg" 17'))
     assert added == '[cluster]\npostgres = 17\n[local]\nbindir = "/opt/\\"pg\\" 17"\n# bindir = "/a"\n'
-    assert edited(added, Programs(16)) == text.replace('"16"', "16")
+    assert config_with_programs(added, Programs(16)) == text.replace('"16"', "16")
 
 
 def test_key_in_an_inline_table_changes():
-    assert edited("cluster = { postgres = 15 }\n", Programs(18)) == "cluster = { postgres = 18 }\n"
+    assert config_with_programs("cluster = { postgres = 15 }\n", Programs(18)) == "cluster = { postgres = 18 }\n"
 
 
 def spec(image):
@@ -55,7 +55,7 @@ def spec(image):
     ],
 )
 def test_official_image_keeps_its_variant(old, new):
-    assert target(spec(old), 18, None, None).image == new
+    assert target_programs(spec(old), 18, None, None).image == new
 
 
 @pytest.mark.parametrize(
@@ -64,4 +64,4 @@ def test_official_image_keeps_its_variant(old, new):
 )
 def test_unknown_image_or_version_is_refused(image, version, message):
     with pytest.raises(Refused, match=message):
-        target(spec(image), version, None, None)
+        target_programs(spec(image), version, None, None)

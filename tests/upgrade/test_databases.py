@@ -39,7 +39,7 @@ def test_rough_statistics_replace_none_and_one_table_does_not_stop_the_others(sh
 )
 def test_every_collation_that_orders_rows_is_compared(shop, collation, table):
     sql(shop, f"CREATE TABLE public.words {table.format(collation)}")
-    found = databases.examine(shop).collations
+    found = databases.examine_primary(shop).collations
     sql(shop, "DROP TABLE public.words")
     assert [each.database for each in found if each.provider == "i"] == ["shop"]
 

@@ -12,7 +12,7 @@ from haop.project import load, project_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, images
-from haop.upgrade.hosts import source, stage
+from haop.upgrade.hosts import image_source, stage
 from haop.upgrade.records import Programs
 from tests import support
 from tests.conftest import require_hosts, require_image
@@ -41,7 +41,7 @@ def test_upgrade_loses_nothing_and_returns(folder):
         as_init_script = 'echo "temp_buffers = 1234" >"$PGDATA/haop-initial.conf"'
         on_node(cluster, support.primary_of(cluster), as_init_script)
         other_operator = Cluster.of(load(shutil.copytree(cluster.project.root, folder / "other")))
-        project_folder.remember(other_operator.project, other_operator.project.root)  # as after `haop join`
+        project_folder.write(other_operator.project, other_operator.project.root)  # as after `haop join`
 
         with writing(cluster) as ledger:
             done = upgrade(cluster, "--to", "17")
@@ -77,8 +77,8 @@ def test_image_of_this_machine_is_sent_under_its_own_name_and_a_silent_host_refu
         there.tag(ETCD_IMAGE, name)
         old = there.image_id(name)
         run(("docker", "build", "--tag", name, str(folder)))
-        origin = source(cluster, "db1", name)
-        found = images.newest(origin, name, support.Quiet(), may_pull=True)
+        origin = image_source(cluster, "db1", name)
+        found = images.pull_newest(origin, name, support.Quiet(), may_pull=True)
         try:
             new, trial = (
                 configuration.cluster_with(cluster.project, Programs(15, each)) for each in (name, found.own_name)

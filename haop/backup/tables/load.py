@@ -14,7 +14,7 @@ from haop.backup.tables.spelling import keep_varchar_lists
 from haop.errors import HaopError
 from haop.model.service import Endpoint
 from haop.postgres import roles as scram
-from haop.postgres.connection import BoundedConnection, Login, connected, query, reason
+from haop.postgres.connection import BoundedConnection, Login, connected, error_summary, query
 
 _ROLE_SECONDS = 600.0  # to reassign or drop thousands of tables
 
@@ -190,7 +190,7 @@ def _create_extension(link: BoundedConnection, name: str, schema: str) -> None:
             raise
         statement = sql.SQL("CREATE EXTENSION {} SCHEMA {}").format(sql.Identifier(name), sql.Identifier(schema))
         raise HaopError(
-            f"the extension {name} is needed and gone, and cannot be created: {reason(error)}",
+            f"the extension {name} is needed and gone, and cannot be created: {error_summary(error)}",
             hint=f"as the superuser in {link.info.dbname}: {statement.as_string()}; then restore again",
         ) from error
 

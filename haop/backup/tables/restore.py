@@ -168,7 +168,7 @@ def _finish(
         plan = move_back.plan(
             link, manifest, names, owner, final_owner, can_log_in=owner == _declared_role(spec, selection)
         )
-        private_files.folder(file.parent)
+        private_files.ensure_folder(file.parent)
         private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
     tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.listed]
     return RestoredTables(manifest, tables, owner, load.left_out(manifest, owner), moves, plan, file)

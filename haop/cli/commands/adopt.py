@@ -18,7 +18,7 @@ from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
     from haop.adoption.late_options import LateOptions
-    from haop.adoption.repair import Repair
+    from haop.adoption.repair import RepairPlan
     from haop.application.adoption_record import AdoptionRecord
 
 _NODES = 2
@@ -118,16 +118,16 @@ def adopt(
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.adoption import lost_folder, repair, request
     from haop.adoption import plan as planning
-    from haop.adoption.facts import Adoption
+    from haop.adoption.facts import AdoptionPlan
     from haop.adoption.late_options import LateOptions
     from haop.application.adoption_record import AdoptionRecord
     from haop.cli.output import adopt as results
 
-    base, files = planning.with_named_files(container, folder(ctx), file or ())
+    base, files = planning.resolve_compose_files(container, folder(ctx), file or ())
     become_owner((base / (directory or "")).resolve())
     backups = Path(os.path.realpath(folder(ctx) / os.path.expanduser(backup))) if backup else None  # noqa: PTH111 - it never raises
     late = LateOptions(nodes=nodes, backup=backups, name=name, database=database, first_port=first_port)
-    if not directory and (lost := lost_folder.find(container, base)):
+    if not directory and (lost := lost_folder.find_lost_folder(container, base)):
         _repair(repair.plan(lost.root, lost.record, files, lost), late, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     may_ask = not (yes or dry_run or as_json)
@@ -149,12 +149,12 @@ def adopt(
     if isinstance(plan, AdoptionRecord) and plan.override and is_done:
         _repair(repair.plan(root, plan, files), late, dry_run=dry_run, yes=yes, as_json=as_json)
         return
-    if isinstance(plan, Adoption):
+    if isinstance(plan, AdoptionPlan):
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
         plan = planning.with_protection(plan, protection)
     else:
         _warn_of_late_options(late, root, plan)
-    named_alone, haop = None if directory else container, request.command_for(root, plan)
+    named_alone, haop = None if directory else container, request.command_prefix(root, plan)
     if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(results.planned(plan, named_alone, haop), as_json)
     else:
@@ -164,13 +164,13 @@ def adopt(
     show(results.adopted(root, plan, done=is_done or not dry_run), as_json)
 
 
-def _repair(plan: "Repair", late: "LateOptions", *, dry_run: bool, yes: bool, as_json: bool) -> None:
+def _repair(plan: "RepairPlan", late: "LateOptions", *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.adoption import request
     from haop.cli.output import adopt as results
 
     if not plan.lost:
         _warn_of_late_options(late, plan.root, plan.record)
-    show(results.repair_plan(plan, request.command_for(plan.root, plan.record)), as_json)
+    show(results.repair_plan(plan, request.command_prefix(plan.root, plan.record)), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
         if plan.lost:  # haop.toml was missing before
@@ -186,7 +186,7 @@ def _warn_of_late_options(late: "LateOptions", root: Path, record: "AdoptionReco
     from haop.adoption import request
     from haop.project import CONFIG, load
 
-    config, haop = request.short_path(root / CONFIG), request.command_for(root, record)
+    config, haop = request.short_path(root / CONFIG), request.command_prefix(root, record)
     for message, hint in late.unmet(load(root).spec, config):
         Terminal().warn(message, with_folder(hint, haop))
 
@@ -223,8 +223,8 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
     root, name = cluster.project.root, cluster.project.spec.name
-    haop = request.command_for(root)
-    with request.naming_folder(haop):
+    haop = request.command_prefix(root)
+    with request.folder_in_hints(haop):
         record = undo.plan(cluster, terminal)
     if container:
         record.require_named(container)
@@ -237,7 +237,7 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
     if not dry_run:
         losing = ", and lose these writes" if lost else ""
         terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
-        with request.naming_folder(haop):
+        with request.folder_in_hints(haop):
             root = undo.execute(cluster, record, terminal, lost)
         terminal.remark(f"{record.container} runs alone again; the cluster's files are in {root}")
     files = undo.password_files(root, cluster.project.spec)

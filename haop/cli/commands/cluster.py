@@ -172,9 +172,9 @@ def down(
 
     cluster, terminal = open_cluster(ctx, changing="down"), Terminal(yes)
     if volumes:
-        from haop.move.services import left_behind
+        from haop.move.services import remaining_services
 
-        if names := left_behind(cluster.project):
+        if names := remaining_services(cluster.project):
             message = f"this also deletes the services that have not moved, with their data: {', '.join(names)}"
             terminal.warn(message, "if your application uses them, first move them into a Compose file of your own")
         terminal.confirm(operation.deletion_question(cluster.project))

@@ -137,7 +137,7 @@ def doctor(
         show(result(examine(project), ()), as_json)
         return
     ctx.with_resource(command_lock.held(project, None, "doctor --fix"))  # another one could change what is examined
-    migration.run(project)
+    migration.migrate_if_needed(project)
     examination, done = apply_fixes(
         project,
         examine(project),

@@ -93,15 +93,15 @@ def follow(
     if stop:
         show(follow_output.ended(*request.stop(open_cluster(ctx, changing="follow"), terminal)), as_json)
         return
-    origin = source or request.resume(options.folder(ctx), port, changes_files=changes_files)
+    origin = source or request.resolve_source(options.folder(ctx), port, changes_files=changes_files)
     if isinstance(origin, str):
         options.become_owner(options.folder(ctx).resolve())
     plan = setup.plan(origin, options.folder(ctx), port, sync_options, terminal) if isinstance(origin, str) else origin
     if dry_run:
-        show(follow_output.planned("haop.follow/1", request.lines(plan)), as_json)
+        show(follow_output.planned("haop.follow/1", request.plan_lines(plan)), as_json)
         return
     cluster, assessment = request.run(plan, open_locked, terminal)
-    tolerated = ("commits-lost",) if isinstance(plan, request.TurnAround) else ()
+    tolerated = ("commits-lost",) if isinstance(plan, request.RejoinPlan) else ()
     show(follow_output.followed(cluster, assessment, tolerated=tolerated), as_json)
 
 
@@ -145,11 +145,11 @@ def promote(
         show(follow_output.planned("haop.promote/1", plan.lines), as_json)
         return
     terminal.tell(plan.lines)
-    if plan.needs_word:
+    if plan.must_confirm_peer_off:
         terminal.confirm_in_person(plan.question)
     elif plan.question:
         terminal.confirm(plan.question)
-    if plan.needs_word:
+    if plan.must_confirm_peer_off:
         promotion_plan.require_still_silent(cluster)
     done = promotion.run(cluster, plan, terminal)
     result = follow_output.promoted(done.cluster, done.assessment, plan, done.command)

@@ -68,7 +68,7 @@ def move(
         raise Refused("--accept-loss is an option of --back", hint="haop move --back --accept-loss")
     if back and (to or nodes or host):
         raise Refused("--back takes no folder, nodes or hosts: it returns to this cluster", hint="haop move --back")
-    ctx.find_root().obj = request.source(folder(ctx), to, back=back)
+    ctx.find_root().obj = request.source_folder(folder(ctx), to, back=back)
     # A cluster that has moved refuses `haop up`, so only its return can apply a correction.
     cluster = open_cluster(ctx, changing="move", reads=Reads.FOLDER_IF_VALID if back else Reads.APPLIED)
     if not (back or to):

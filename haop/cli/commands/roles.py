@@ -232,7 +232,7 @@ def acknowledge(ctx: typer.Context) -> None:
     from haop.project import losses, migration
 
     project = load_project(ctx)
-    migration.run(project)
+    migration.migrate_if_needed(project)
     lost = [*map(str, losses.acknowledge(project))]
     lost += [each for feature in features() for each in feature.acknowledge(project)]
     lost = lost or [each for feature in features() for each in feature.acknowledge_alone(project)]

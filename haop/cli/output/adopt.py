@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from haop import catalogue
-from haop.adoption.facts import Adoption, Remark
-from haop.adoption.repair import Repair
+from haop.adoption.facts import AdoptionPlan, Remark
+from haop.adoption.repair import RepairPlan
 from haop.adoption.request import container_name
 from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.application.adoption_record import AdoptionRecord
@@ -17,7 +17,7 @@ from haop.cli.output import Result
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import with_folder
 from haop.model.text import elapsed_seconds
-from haop.model.wrapping import columns, wrap
+from haop.model.wrapping import display_width, wrap
 from haop.project import Project
 
 _COLUMNS = 80
@@ -26,7 +26,7 @@ _REHEARSAL_ROWS = 2  # the steps before the plan of a dump
 _USUAL_NOTES = {"data-stay", "hot-copy", "same-disk"}  # their whole text names nothing that the owner must look up
 
 
-def planned(plan: Adoption | AdoptionRecord, named_alone: str | None, haop: str = "haop") -> Result:
+def planned(plan: AdoptionPlan | AdoptionRecord, named_alone: str | None, haop: str = "haop") -> Result:
     """The whole plan.
 
     Args:
@@ -34,17 +34,17 @@ def planned(plan: Adoption | AdoptionRecord, named_alone: str | None, haop: str 
         named_alone: the name that the operator has asked to adopt, unless a folder was named, too.
         haop: the beginning of a command that finds the project from the operator's folder.
     """
-    if not isinstance(plan, Adoption):
+    if not isinstance(plan, AdoptionPlan):
         return Result(_resume_lines(plan, haop))
     return Result([*_plan_lines(plan, haop), _way_back(plan, haop), *_wrong_folder(plan, named_alone), ""])
 
 
-def short_plan(plan: Adoption, named_alone: str | None, haop: str, folder: str) -> Result:
+def short_plan(plan: AdoptionPlan, named_alone: str | None, haop: str, folder: str) -> Result:
     """The plan for one screen, with the notes that have a `brief` in the catalogue.
 
     Such a note is never left out. It has its whole text if there is room for that, and else one row.
     """
-    briefs = {note.code: note.brief for note in catalogue.remarks("notes") if note.brief}
+    briefs = {note.code: note.brief for note in catalogue.adoption_remarks("notes") if note.brief}
     notes = {each.code: f"- {each.code}: {briefs[each.code]}" for each in plan.remarks if each.code in briefs}
     head = [*_short_steps(plan), *_changes(plan, folder)]
     foot = [f"for the whole plan, with all {len(plan.remarks)} notes, add --dry-run or -v", _way_back(plan, haop)]
@@ -63,27 +63,27 @@ def short_plan(plan: Adoption, named_alone: str | None, haop: str, folder: str) 
     return Result([*head, *notes.values(), *foot])
 
 
-def repair_plan(repair: Repair, haop: str) -> Result:
+def repair_plan(repair: RepairPlan, haop: str) -> Result:
     lines = _resume_lines(repair.record, haop)
     if repair.problem:
-        service = repair.start.lines.service
+        service = repair.start.override.service
         lines = [f"{service} has a cluster, but {repair.problem}", "", *_numbered(_repair_steps(repair)), ""]
     if repair.start.remarks:
         lines += [*_notes(repair.start.remarks), ""]
     return Result([*lines, f"start the stack with: {repair.start.command}", ""])
 
 
-def repaired(repair: Repair, *, done: bool) -> Result:
-    document = _document(repair.root, replace(repair.record, override=repair.start.lines), done=done)
+def repaired(repair: RepairPlan, *, done: bool) -> Result:
+    document = _document(repair.root, replace(repair.record, override=repair.start.override), done=done)
     remarks = [asdict(remark) for remark in repair.start.remarks]
     return Result(document={**document, "start": repair.start.command, "remarks": remarks})
 
 
-def adopted(root: Path, plan: Adoption | AdoptionRecord, *, done: bool) -> Result:
+def adopted(root: Path, plan: AdoptionPlan | AdoptionRecord, *, done: bool) -> Result:
     return Result(document=_document(root, plan, done=done))
 
 
-def _document(root: Path, plan: Adoption | AdoptionRecord, *, done: bool) -> dict[str, Any]:
+def _document(root: Path, plan: AdoptionPlan | AdoptionRecord, *, done: bool) -> dict[str, Any]:
     """The plan as JSON, without secrets."""
     document: dict[str, Any] = {
         "schema": "haop.adopt/1",
@@ -100,7 +100,7 @@ def _document(root: Path, plan: Adoption | AdoptionRecord, *, done: bool) -> dic
         document["override"] = {"file": plan.override.file, "copy": plan.override.copy, "text": plan.override.text}
     if plan.dump:
         document["dump"] = {"from": plan.dump.version, "outage_seconds": plan.dump.outage_seconds}
-    if isinstance(plan, Adoption):
+    if isinstance(plan, AdoptionPlan):
         spec = plan.spec
         document |= {
             "image": plan.container.image,
@@ -142,7 +142,7 @@ def undone(
     return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left})
 
 
-def _short_steps(plan: Adoption) -> Iterator[str]:
+def _short_steps(plan: AdoptionPlan) -> Iterator[str]:
     old, spec = plan.container, plan.spec
     yield f"plan for {old.name} (PostgreSQL {old.version}):"
     if plan.dump:
@@ -160,7 +160,7 @@ def _short_steps(plan: Adoption) -> Iterator[str]:
         yield f"  4. keep your application's address: {verb} {Path(plan.override.file).name}"
 
 
-def _changes(plan: Adoption, folder: str) -> Iterator[str]:
+def _changes(plan: AdoptionPlan, folder: str) -> Iterator[str]:
     if not plan.override:
         port = plan.spec.nodes[0].port
         yield f"applications need a new address: db:5432 in network {plan.spec.name}; db1 is on 127.0.0.1:{port} only"
@@ -175,16 +175,16 @@ def _run_in_note(remark: Remark) -> str:
 
 def _rows(*lines: str) -> int:
     """The terminal itself breaks a path or a command that is wider than the screen."""
-    return sum(ceil(columns(row) / _COLUMNS) for row in wrap("\n".join(lines), _COLUMNS).splitlines())
+    return sum(ceil(display_width(row) / _COLUMNS) for row in wrap("\n".join(lines), _COLUMNS).splitlines())
 
 
-def _wrong_folder(plan: Adoption, named_alone: str | None) -> Iterator[str]:
+def _wrong_folder(plan: AdoptionPlan, named_alone: str | None) -> Iterator[str]:
     old = plan.container
     if old.project and named_alone == old.service and not plan.override:
         yield f"warning: to keep their address, instead run in {old.project.folder}: haop adopt {old.service}"
 
 
-def _plan_lines(plan: Adoption, haop: str) -> list[str]:
+def _plan_lines(plan: AdoptionPlan, haop: str) -> list[str]:
     standbys = ", ".join(node.name for node in plan.spec.nodes[1:])
     steps = [_prepare_step(plan), _stop_step(plan), _data_step(plan), _start_step(plan), f"clone {standbys}, verify"]
     lines = [*_summary(plan), "", *_numbered(steps), ""]
@@ -202,7 +202,7 @@ def _plan_lines(plan: Adoption, haop: str) -> list[str]:
     return lines
 
 
-def _summary(plan: Adoption) -> Iterator[str]:
+def _summary(plan: AdoptionPlan) -> Iterator[str]:
     old, spec = plan.container, plan.spec
     nodes = ", ".join(f"{node.name} on 127.0.0.1:{node.port}" for node in spec.nodes)
     alerts = "on" if plan.protection.alerts else "none"
@@ -213,26 +213,26 @@ def _summary(plan: Adoption) -> Iterator[str]:
         yield f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"
 
 
-def _storage(plan: Adoption) -> str:
+def _storage(plan: AdoptionPlan) -> str:
     kind = "folder" if plan.taken.volume.startswith("/") else "volume"
     return f"{kind} {plan.taken.volume}"
 
 
-def _prepare_step(plan: Adoption) -> str:
+def _prepare_step(plan: AdoptionPlan) -> str:
     step = "create images and containers, rehearse with a throwaway node, create haop's roles"
     if plan.accounts:
         step += f"; set the passwords of .env for: {', '.join(account.name for account in plan.accounts)}"
     return step
 
 
-def _outage(plan: Adoption) -> str:
+def _outage(plan: AdoptionPlan) -> str:
     outage = "some seconds"
     if plan.dump:
         outage = f"about {elapsed_seconds(plan.dump.outage_seconds)}, as rehearsed"
     return f"the database is unavailable for {outage}"
 
 
-def _stop_step(plan: Adoption) -> str:
+def _stop_step(plan: AdoptionPlan) -> str:
     step = f"stop {plan.container.name}: {_outage(plan)}"
     if plan.override:
         return step
@@ -241,7 +241,7 @@ def _stop_step(plan: Adoption) -> str:
     return f"{step}; the container is kept"
 
 
-def _data_step(plan: Adoption) -> str:
+def _data_step(plan: AdoptionPlan) -> str:
     if plan.dump:
         volume = plan.spec.application.volumes["db1"]
         return f"restore a dump into the new volume {volume}, compare the rows; {_storage(plan)} is only read"
@@ -250,7 +250,7 @@ def _data_step(plan: Adoption) -> str:
     return f"reuse {_storage(plan)} for db1 ({move} {taken.after}; nothing is copied)"
 
 
-def _start_step(plan: Adoption) -> str:
+def _start_step(plan: AdoptionPlan) -> str:
     step = "start db1"
     if plan.override:
         step += f"; the service {plan.override.service} becomes an endpoint that leads to it"
@@ -278,15 +278,15 @@ def _notes(remarks: Iterable[Remark]) -> Iterator[str]:
         yield note
 
 
-def _repair_steps(repair: Repair) -> Iterator[str]:
-    old, new = Path(repair.present.file), Path(repair.start.lines.file)
+def _repair_steps(repair: RepairPlan) -> Iterator[str]:
+    old, new = Path(repair.present.file), Path(repair.start.override.file)
     if repair.lost:
         yield f"write the files that {repair.root.name} lacks, as the last haop up has applied them"
     if not repair.is_written:
         yield f"write haop's lines into {new.name}"
     elif old != new:
         yield f"move haop's lines from {old.name} to the end of {new.name}"
-    yield f"start {repair.start.lines.service} and the cluster"
+    yield f"start {repair.start.override.service} and the cluster"
 
 
 def _undo_steps(project: Project, record: AdoptionRecord) -> Iterator[str]:
@@ -319,7 +319,7 @@ def _numbered(steps: Iterable[str]) -> list[str]:
     return ["steps:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1))]
 
 
-def _way_back(plan: Adoption | AdoptionRecord, haop: str) -> str:
+def _way_back(plan: AdoptionPlan | AdoptionRecord, haop: str) -> str:
     return f"to undo it, {'without the' if plan.dump else 'with all'} data written since: {haop} adopt --undo"
 
 

@@ -17,7 +17,7 @@ from haop.cli.output import Document, Part, Result, verbatim
 from haop.cli.output.console import warn
 from haop.cli.screen import wrapped_for
 from haop.model.text import one_line
-from haop.model.wrapping import columns
+from haop.model.wrapping import display_width
 from haop.system.clock import SYSTEM_CLOCK
 
 _BATCH = 1000
@@ -56,7 +56,7 @@ def table(changes: Iterable[Change], *, numbered: bool = False) -> Iterator[str]
     if not first:
         return
     commit_width = max(10, *(len(str(each.commit)) for each in first))
-    database_width = min(20, max(8, *(columns(_database(each.database, each.database_oid, 0)) for each in first)))
+    database_width = min(20, max(8, *(display_width(_database(each.database, each.database_oid, 0)) for each in first)))
     margin = "     " if numbered else " "
     yield f"{margin}{'Commit':{commit_width}}  Time       {'Database':{database_width}}  What"
     shown_day, _ = _day_and_time(int(SYSTEM_CLOCK.now().timestamp()))
@@ -193,7 +193,7 @@ def _subject(change: Change) -> str:
 @lru_cache(maxsize=256)
 def _database(name: str | None, oid: int, width: int) -> str:
     text = one_line(name) if name else f"OID {oid}"
-    return text + " " * (width - columns(text))
+    return text + " " * (width - display_width(text))
 
 
 @lru_cache(maxsize=4)

@@ -23,9 +23,9 @@ from rich.text import Text
 from haop.cli.screen import screen_width, wrapped_for
 from haop.model.service import LogLine
 from haop.model.text import escape_controls
-from haop.model.wrapping import pieces
+from haop.model.wrapping import split_into_rows
 from haop.system.progress import showing_waits
-from haop.system.waiting import meanwhile
+from haop.system.waiting import repeat_in_background
 
 
 class SafeConsole(Console):
@@ -82,7 +82,7 @@ def _wrapped(text: Text, width: int, *, hang: int) -> Text:
     rows = [
         Text(" " * indent).append_text(line[start:end])
         for line in text.split(allow_blank=True)
-        for indent, start, end in pieces(line.plain, width, hang=hang)
+        for indent, start, end in split_into_rows(line.plain, width, hang=hang)
     ]
     return text.blank_copy("\n").join(rows)
 
@@ -180,7 +180,7 @@ class Steps:
         def remind() -> None:
             self._print("...", "dim", title, started, details[0] if details else "")
 
-        return meanwhile(remind, itertools.repeat(self._every), name=f"progress of {title}")
+        return repeat_in_background(remind, itertools.repeat(self._every), name=f"progress of {title}")
 
     def _print(self, mark: str, style: str, title: str, started: float, detail: str = "") -> None:
         duration = (f"{self._monotonic() - started:.2f} s", "dim")

@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from haop.cli.screen import screen_width
-from haop.model.wrapping import unbreakable
+from haop.model.wrapping import unbreakable_spans
 
 _WRAPPED_WIDTH = 24  # a column of sentences is readable from that width on
 
@@ -70,7 +70,7 @@ class FittedTable:
     def _widest_word(self, index: int) -> int:
         """Return the width of a column's widest word; a command counts as one word."""
         lines = [line for row in self.rows for line in str(row[index]).splitlines()]
-        return max((cell_len(line[start:end]) for line in lines for start, end in unbreakable(line)), default=0)
+        return max((cell_len(line[start:end]) for line in lines for start, end in unbreakable_spans(line)), default=0)
 
     def _stacked(self, shown: Sequence[int]) -> Iterator[Text]:
         """Render a table that cannot fit: the short cells of a row on one line, and its sentences below them."""

@@ -10,9 +10,9 @@ from haop.cli.output.status import result as status_result
 from haop.cli.output.status import status, without_errors
 from haop.cluster import Cluster
 from haop.follow.application.readiness import Readiness
-from haop.follow.drill import Proof
-from haop.follow.findings import moment
-from haop.follow.promotion_plan import Plan, Way
+from haop.follow.drill import FollowerDrillResult
+from haop.follow.findings import format_utc
+from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.text import elapsed_seconds, one_line, seconds
 from haop.move.services import NEW_REPOSITORY_FINDINGS
 from haop.operations.status import Assessment
@@ -38,7 +38,7 @@ def followed(cluster: Cluster, assessment: Assessment, *, tolerated: Sequence[st
     return usual if usual.exit_code else usual._replace(text=chain(usual.text, [advice]))
 
 
-def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str | None = None) -> Result:
+def promoted(cluster: Cluster, assessment: Assessment, plan: PromotionPlan, command: str | None = None) -> Result:
     """Return the status after a promotion.
 
     An open loss is no failure of this command, so it is named last, with what remains to do.
@@ -46,7 +46,7 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
     spec, primary = cluster.project.spec, assessment.status.primary
     start = [f"start the application: {command}"] if command else []
     before = [f"this machine takes the writes; {each}" for each in start]
-    if command and plan.way is Way.PLANNED:
+    if command and plan.way is PromotionKind.PLANNED:
         before.append(f"stop the application on {plan.peer}")
     usual = started(cluster, assessment, *before, tolerated=NEW_REPOSITORY_FINDINGS)
     lost = [finding for finding in assessment.findings if finding.code == "commits-lost"]
@@ -56,7 +56,7 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
     others = without_errors(others, NEW_REPOSITORY_FINDINGS)
     stale = [finding for finding in assessment.findings if finding.code == "application-stale"]
     is_silent = any(finding.code == "follower-silent" for finding in assessment.findings)
-    is_away = is_silent or plan.way not in {Way.PLANNED, Way.RESUME}
+    is_away = is_silent or plan.way not in {PromotionKind.PLANNED, PromotionKind.RESUME}
     steps = [
         *(f"{one_line(each.message)}; {each.hint}" for each in stale),
         *start,
@@ -73,7 +73,7 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: Plan, command: str 
     return usual._replace(text=chain([status(spec, others)], connection_lines(cluster), closing_lines))
 
 
-def drilled(proof: Proof) -> Result:
+def drilled(proof: FollowerDrillResult) -> Result:
     """Return the result of `haop drill follower`."""
     document = {"schema": "haop.drill-follower/1", "passed": not proof.failure, **asdict(proof)}
     document["problem"] = proof.failure
@@ -89,7 +89,7 @@ def drilled(proof: Proof) -> Result:
     ]
     if proof.last_commit:
         age = elapsed_seconds(proof.last_commit_age_seconds or 0)
-        lines.append(f"its last commit is of {moment(proof.last_commit)}, {age} before the drill")
+        lines.append(f"its last commit is of {format_utc(proof.last_commit)}, {age} before the drill")
     return Result([*lines, *application], document, 3 if proof.failure else 0)
 
 

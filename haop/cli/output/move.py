@@ -4,12 +4,12 @@ from dataclasses import asdict
 
 from haop.cli.output import Result
 from haop.cli.output.cluster import started
-from haop.move.request import Outcome
+from haop.move.request import MoveOutcome
 
 _DRY_RUN = "dry run: nothing was changed; only the move itself can try the builds, the backup folders and the copy"
 
 
-def result(outcome: Outcome) -> Result:
+def result(outcome: MoveOutcome) -> Result:
     """The differences and the warnings have been printed before."""
     plan, arrived = outcome
     folders = {"source": str(plan.source), "target": str(plan.target)}

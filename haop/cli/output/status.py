@@ -16,7 +16,7 @@ from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health, short_image
-from haop.model.server import Role, version
+from haop.model.server import Role, format_version
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
@@ -193,7 +193,7 @@ def _port(spec: ClusterSpec, name: str) -> int:
 
 
 def _version(assessment: Assessment, spec: ClusterSpec) -> str:
-    return next((version(node.server.version_num) for node in assessment.status.reachable), str(spec.postgres))
+    return next((format_version(node.server.version_num) for node in assessment.status.reachable), str(spec.postgres))
 
 
 def _nodes(spec: ClusterSpec, assessment: Assessment) -> FittedTable:
@@ -284,7 +284,7 @@ def _node_document(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) 
         "lsn": str(server.lsn),
         "lag_bytes": observed.lag_bytes(node),
         "lag_seconds": server.lag_seconds,
-        "version": version(server.version_num),
+        "version": format_version(server.version_num),
         "checksums": server.checksums,
         "tls": server.tls,
         "system_identifier": server.system_identifier,

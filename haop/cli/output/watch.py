@@ -64,7 +64,7 @@ class Screen:
     def draw(self, snapshot: Snapshot) -> RenderableType:
         """Return the whole screen."""
         self._add_samples(snapshot)
-        shown, hold_reason = self._ordered(snapshot), guard_hold.reason(self._cluster.project)
+        shown, hold_reason = self._ordered(snapshot), guard_hold.idle_reason(self._cluster.project)
         parts = [
             status.status(snapshot.spec, shown),
             *(() if self._opened else self._charts()),

@@ -36,6 +36,6 @@ def _gaps(facts: Facts, needs: catalogue.Needs) -> Iterator[Gap]:
 # Problems of the whole cluster come first: the others are often their effects.
 CLUSTER = tuple(
     _check(entry)
-    for entry in sorted(catalogue.of_status().values(), key=lambda entry: not entry.blocks_switchover)
+    for entry in sorted(catalogue.status_entries().values(), key=lambda entry: not entry.blocks_switchover)
     if entry.code not in _ELSEWHERE
 )

@@ -9,7 +9,7 @@ from haop.doctor.checks.settings import is_loopback
 from haop.doctor.facts import Facts
 from haop.endpoint.config import PrimaryEndpoint
 from haop.features import sidecars_with_data
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts, MountFacts
 from haop.model.finding import Gap
@@ -92,7 +92,7 @@ def stop_timeout(facts: Facts) -> Results:
 @_check("mount-wrong", runtime="compose")
 def mount_wrong(facts: Facts) -> Results:
     """No named volume at the path where this version's image keeps its data."""
-    target = layout(facts.spec.postgres).mount
+    target = image_layout(facts.spec.postgres).mount
     for name, container in _nodes(facts):
         if isinstance(container, Gap):
             yield container
@@ -130,7 +130,7 @@ def _is_anonymous(facts: Facts, mount: MountFacts) -> bool:
 @_check("data-on-macos-folder", runtime="compose")
 def bind_on_macos(facts: Facts) -> Results:
     """Data in a folder that macOS shares."""
-    target = layout(facts.spec.postgres).mount
+    target = image_layout(facts.spec.postgres).mount
     for name, container in _nodes(facts):
         if isinstance(container, Gap):
             yield container

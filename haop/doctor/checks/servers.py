@@ -62,7 +62,7 @@ def password_differs(facts: Facts) -> Results:
             yield error(
                 f"the password of {role} is not stored as SCRAM: the role cannot log in", hint=only_up("set it again")
             )
-        elif not roles.matches(verifier, role, password):
+        elif not roles.password_matches(verifier, role, password):
             yield error(
                 f"the password of {role} does not match {key} in .env", hint=Hint("set the one in .env: haop up", "up")
             )

@@ -12,7 +12,7 @@ from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap, Severity
-from haop.model.hint import Hint, identifier, superuser_sql
+from haop.model.hint import Hint, quote_identifier, superuser_sql
 from haop.model.settings import SUPERUSER
 from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
@@ -61,7 +61,7 @@ def application_superuser(facts: Facts) -> Results:
 def _fewer_rights(facts: Facts, primary: ServerFacts, power: str) -> str:
     owner = facts.spec.owner
     if power.startswith(_MEMBER):
-        groups = ", ".join(identifier(name) for name in power.removeprefix(_MEMBER).split(", "))
+        groups = ", ".join(quote_identifier(name) for name in power.removeprefix(_MEMBER).split(", "))
         return superuser_sql(f'REVOKE {groups} FROM "{owner}"')
     condition = f"unless {owner} must create roles or extensions, or dump all databases"
     if owner != primary.bootstrap_role:
@@ -97,7 +97,7 @@ def search_path_set(facts: Facts) -> Results:
         schemas = [part.strip().strip('"') for part in path.split(",")]
         is_shadowing = "pg_catalog" in schemas[1:]
         # The database's owner has chosen this text, and a superuser will run the statement.
-        listed = ", ".join(identifier(name) for name in schemas if name) or "''"
+        listed = ", ".join(quote_identifier(name) for name in schemas if name) or "''"
         risk = ": functions there come before PostgreSQL's own" if is_shadowing else ""
         yield (warning if is_shadowing else info)(
             f"the database {facts.spec.database} sets search_path to {path}{risk}",

@@ -4,7 +4,7 @@ from haop.drills.scenarios import hosts, network, planned, processes, restore
 from haop.drills.scenarios.base import Drill
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
-from haop.model.config.table import nearest
+from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 
 
@@ -22,7 +22,7 @@ def require_known(objectives: Objectives) -> None:
     """
     for name in objectives.by_drill:
         if name not in drills():
-            problem = f"haop.toml: objectives.{name}: there is no drill with that name{nearest(name, drills())}"
+            problem = f"haop.toml: objectives.{name}: there is no drill with that name{did_you_mean(name, drills())}"
             raise BadConfiguration(problem, hint=Hint("haop drill list", "drill"))
 
 
@@ -33,5 +33,7 @@ def find(name: str) -> Drill:
         Refused: the name is unknown.
     """
     if name not in drills():
-        raise Refused(f"there is no drill '{name}'{nearest(name, drills())}", hint=Hint("haop drill list", "drill"))
+        raise Refused(
+            f"there is no drill '{name}'{did_you_mean(name, drills())}", hint=Hint("haop drill list", "drill")
+        )
     return drills()[name]

@@ -184,7 +184,7 @@ class GuardKilled(Drill):
     predictable = False
 
     def unsupported_reason(self, cluster: Cluster) -> str | None:
-        guarded = process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+        guarded = process.running_guard(cluster.project) and not guard_hold.current_pause(cluster.project)
         return None if guarded else "no guard is running, or it is paused"
 
     def inject(self, stage: Stage) -> None:
@@ -231,7 +231,7 @@ class EndpointKilled(Drill):
         if not spec.endpoint:
             return "this machine has no endpoint"
         is_supervised = spec.hosts or (
-            process.running_guard(cluster.project) and not guard_hold.paused(cluster.project)
+            process.running_guard(cluster.project) and not guard_hold.current_pause(cluster.project)
         )
         return None if is_supervised else "no guard is running, or it is paused"
 

@@ -54,7 +54,7 @@ def _restore_and_verify(stage: Stage) -> Restoration:
     primary, slot = stage.ledger.old_primary, BackupService.of(stage.cluster).archive.slots[0]
     with connected(stage.cluster.runtime.endpoint(primary), stage.cluster.accounts.admin) as connection:
         before = time.monotonic()
-        target = replication.restore_point(connection, "haop drill")
+        target = replication.create_restore_point(connection, "haop drill")
         after = time.monotonic()
         wait_until(
             lambda: replication.has_sent(connection, slot, target),

@@ -28,7 +28,7 @@ from haop.etcd import client
 from haop.model.config.hosts import TUNNEL
 from haop.model.hint import Hint, only_up
 from haop.model.service import Kind, Service, State
-from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error, remedy
+from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error, refusal_hint
 from haop.postgres import settings
 from haop.project import guard_hold
 from haop.project.audit import record
@@ -190,7 +190,7 @@ class Converging:
         self._reload(name)
         if self._refuses_for(name) > _REFUSED_SECONDS:
             hint = "the passwords in .env must be those of this cluster: restore .env from your backup"
-            hint = remedy(leader) if leader.lacks_hba_rule else hint
+            hint = refusal_hint(leader) if leader.lacks_hba_rule else hint
             raise HaopError(f"{name} is running, but refuses haop's connections: {leader.reason}", hint=hint)
 
     def _refuses_for(self, name: str) -> float:

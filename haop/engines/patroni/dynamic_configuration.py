@@ -79,7 +79,8 @@ def converge(nodes: PatroniNodes, primary: str) -> None:
 
         def is_written() -> bool:
             return all(
-                settings.in_files(node.endpoint, nodes.accounts.admin, parameters) for node in nodes.observe().reachable
+                settings.files_have_values(node.endpoint, nodes.accounts.admin, parameters)
+                for node in nodes.observe().reachable
             )
 
         with suppress(DeadlineExceeded):  # Patroni may format a value differently

@@ -113,7 +113,7 @@ class Election:
             is_known = leader in names and leader not in keys.misplaced(nodes.spec)
             return is_known and nodes.runtime.state(leader).state in {State.STOPPED, State.ABSENT}
 
-        return not client.release(nodes.voters(), nodes.project.tls, nodes.key("leader"), has_exited)
+        return not client.delete_if_abandoned(nodes.voters(), nodes.project.tls, nodes.key("leader"), has_exited)
 
     def _bootstrap(self, surveyed: Survey) -> None:
         """Bootstrap the database on the first node, if the cluster never had one."""

@@ -11,7 +11,7 @@ from haop.engines.patroni.roles import await_primary
 from haop.errors import ConnectionFailed, NoPrimary, Refused
 from haop.model.hint import Hint, only_up
 from haop.model.history import History
-from haop.model.promotion import Accept, Copy, Verdict, may_promote, most_advanced, standby_copies
+from haop.model.promotion import AcceptedLoss, KnownWal, Verdict, may_promote, most_advanced, standby_wal
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
 
@@ -46,7 +46,7 @@ class Failover:
                 f"etcd has no majority ({', '.join(lost)} unreachable): no failover is possible",
                 hint=Hint("if they are lost for good: haop failover --accept-loss; else start them", "failover"),
             )
-        standbys = standby_copies(status)
+        standbys = standby_wal(status)
         if (self._to and self._to not in standbys) or not (standbys or lost):
             silent = f"{self._to} does not answer" if self._to else "no standby answers"
             raise NoPrimary(f"{silent}: there is nothing to promote", hint=only_up())
@@ -54,7 +54,7 @@ class Failover:
         latest = max((copy.history.reached().timeline for copy in standbys.values()), default=0)
         # The operator may give up the last commits of a stopped node, but not a whole timeline that it can serve.
         stopped = {
-            name: Copy(data.history, exact=False, eligible=data.history.reached().timeline > latest)
+            name: KnownWal(data.history, exact=False, eligible=data.history.reached().timeline > latest)
             for name, data in surveyed.found.items()
         }
         copies = {**standbys, **stopped}
@@ -62,7 +62,7 @@ class Failover:
         if not eligible:
             raise NoPrimary("no node that answers has data: there is nothing to promote", hint=only_up())
         name = self._to or most_advanced(eligible)[0]
-        verdict = may_promote(survey.confirmations(last_leader), name, copies, Accept.LOSS)
+        verdict = may_promote(survey.confirmations(last_leader), name, copies, AcceptedLoss.LOSS)
         self._require_allowed(name, verdict, is_stopped=verdict.ahead in stopped, has_majority=not lost)
         found = {
             **dict.fromkeys(surveyed.silent, "its host does not answer"),
@@ -123,7 +123,7 @@ class Failover:
         survey.record_loss(self._nodes, plan.node, history, verdict)
         if plan.without:
             etcd_quorum.force_new_cluster(self._nodes, progress)
-            if plan.node in standby_copies(self._nodes.observe()):
+            if plan.node in standby_wal(self._nodes.observe()):
                 etcd_quorum.await_end_of_lease(self._nodes)
             else:  # the node was stopped, or started while etcd had no quorum
                 Converging(self._nodes, self._nodes.services(), progress, accept_loss=True).run()

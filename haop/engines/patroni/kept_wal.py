@@ -5,7 +5,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HostUnreachable
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.runtimes import kept_wal
 
 
@@ -14,7 +14,7 @@ class KeptOnHosts:
 
     def __init__(self, nodes: PatroniNodes) -> None:
         self._runtime = nodes.hosts
-        self._folder = PurePosixPath(f"{layout(nodes.spec.postgres).data}.{kept_wal.FOLDER}")
+        self._folder = PurePosixPath(f"{image_layout(nodes.spec.postgres).data}.{kept_wal.FOLDER}")
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
         """Copy a node's kept WAL into a folder, and return the names.

@@ -12,7 +12,7 @@ from haop.engines.patroni.converge import Converging
 from haop.engines.patroni.services import standby_of
 from haop.errors import HaopError
 from haop.model.config.hosts import PACES
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, Kind
@@ -30,7 +30,7 @@ _NO_SOURCE = Endpoint("moved.invalid", 5432)  # a name that never exists (RFC 26
 
 
 def follow(nodes: PatroniNodes, progress: Progress) -> None:
-    """Start as a standby cluster of the cluster that `moved.source` names, and wait until every node replicates.
+    """Start as a standby cluster of the source of a move, and wait until every node replicates.
 
     Raises:
         HaopError: a step took too long; the same call continues from there.
@@ -70,7 +70,7 @@ def _start(nodes: PatroniNodes, progress: Progress) -> None:
     own = {name: service for name, service in services.items() if name not in nodes.spec.sidecars}
     converging = Converging(nodes, own, progress)
     converging.start_etcd()
-    if (source := moved.source(nodes.project)) and dynamic_configuration.read(nodes):
+    if (source := moved.source_primary(nodes.project)) and dynamic_configuration.read(nodes):
         dynamic_configuration.change(nodes, standby_of(source))
     converging.start(Kind.NODE)
 
@@ -130,7 +130,7 @@ def retire(nodes: PatroniNodes, progress: Progress) -> Lsn:
         for name in (*nodes.runtime.orphans(), *(node.name for node in observed.nodes if node is not primary)):
             nodes.runtime.stop(name)
         nodes.runtime.stop(primary.name)
-        path = PurePosixPath(layout(nodes.spec.postgres).data) / control.PATH
+        path = PurePosixPath(image_layout(nodes.spec.postgres).data) / control.PATH
         state = control.parse(nodes.hosts.containers(primary.name).files.read(primary.name, path) or b"")
     if not state.clean:
         raise HaopError(f"{primary.name} did not shut down cleanly", hint=Hint("haop up; then repeat it", "up"))

@@ -23,7 +23,7 @@ def once(nodes: PatroniNodes, *, accept_loss: bool) -> Iterator[None]:
         fork = primary.server.forks[-1]
         with suppress(HaopError):  # the loss stays reported, at worst twice
             if any(each.end is None and each.timeline == fork.timeline for each in losses.refresh(nodes.project)):
-                shared_losses.cover(nodes.project, fork)
+                shared_losses.mark_fork_reported(nodes.project, fork)
 
 
 def forget_primary(nodes: PatroniNodes, name: str) -> None:

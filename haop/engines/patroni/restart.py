@@ -20,7 +20,9 @@ _BUSY_SECONDS = 20.0
 
 def pending(nodes: PatroniNodes, outdated: Collection[str] = ()) -> Restarts:
     """Return the settings and services that need a restart, on the nodes that answer."""
-    changes = {node.name: settings.pending(node.endpoint, nodes.accounts.admin) for node in nodes.observe().reachable}
+    changes = {
+        node.name: settings.pending_restart(node.endpoint, nodes.accounts.admin) for node in nodes.observe().reachable
+    }
     return Restarts(settings=changes, outdated=tuple(outdated))
 
 

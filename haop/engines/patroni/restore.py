@@ -13,7 +13,7 @@ from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import run_on_volume
 from haop.errors import HaopError
 from haop.etcd import client
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.postgres import control
@@ -40,7 +40,7 @@ def activate_restored_data(nodes: PatroniNodes, node: str, primary: str) -> tupl
     Raises:
         HaopError: a node may still be running; `haop up` resumes from there.
     """
-    data = PurePosixPath(layout(nodes.spec.postgres).data)
+    data = PurePosixPath(image_layout(nodes.spec.postgres).data)
     restored = data.with_name(f"{data.name}.{RESTORED}") / control.PATH
     aside = f"{data}.before-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}"
     system = control.parse(nodes.hosts.containers(node).files.read(node, restored) or b"").system

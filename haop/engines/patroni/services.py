@@ -24,7 +24,7 @@ from haop.model.config.hosts import (
     WATCHER,
     HostSpec,
 )
-from haop.model.config.sections import layout, max_connections
+from haop.model.config.sections import image_layout, max_connections
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.model.versions import VERSIONS
@@ -88,7 +88,7 @@ def _voter(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         port=port,
         listens_on=port,
         volume=Volume(target="/data"),
-        environment={"HAOP_CA_UNTIL": certificates.last_year(files["ca.crt"])},  # etcd never reloads its trust
+        environment={"HAOP_CA_UNTIL": certificates.expiry_year(files["ca.crt"])},  # etcd never reloads its trust
     )
 
 
@@ -123,7 +123,7 @@ def _node(
     spec: ClusterSpec, node: NodeSpec, secrets: Secrets, tls: Path, source: Endpoint | None, *, new: bool
 ) -> Service:
     host = spec.hosts.host(spec.host_of(node.name))
-    rendered = rendering.stack(
+    rendered = rendering.stack_files(
         spec, {node.name: Endpoint(host.address, node.port)}, admission.configured_networks(spec.hosts)
     )
     settings = _patroni(spec, node, host, secrets, rendered["pg_hba.conf"])
@@ -135,7 +135,7 @@ def _node(
         settings["postgresql"]["basebackup"].append("no-slot")
     if not (new or source):
         del settings["bootstrap"]
-    initial = f"{layout(spec.postgres).data}/{_INITIAL_SETTINGS}"
+    initial = f"{image_layout(spec.postgres).data}/{_INITIAL_SETTINGS}"
     files = {
         "patroni.yml": json.dumps(settings, indent=1),
         "postgresql.conf": f"include_if_exists '{initial}'\n{rendered['postgresql.conf']}",
@@ -153,13 +153,13 @@ def _node(
         secrets={PurePosixPath(path): text for path, text in files.items()},
         port=node.port,
         listens_on=node.port,
-        volume=Volume(target=layout(spec.postgres).mount),
+        volume=Volume(target=image_layout(spec.postgres).mount),
         user=_POSTGRES,
         reaps=True,
         stop_signal="SIGTERM",
         stop_grace="2m",
         # Patroni reads its database only at the start: the variable makes `haop up` restart a node that has another.
-        environment={"PGDATA": layout(spec.postgres).data, "HAOP_SESSIONS_IN": maintenance.DATABASE, **scripts},
+        environment={"PGDATA": image_layout(spec.postgres).data, "HAOP_SESSIONS_IN": maintenance.DATABASE, **scripts},
         devices={spec.hosts.watchdog: WATCHDOG} if spec.hosts.watchdog else {},
     )
 
@@ -179,7 +179,7 @@ def _new_cluster(spec: ClusterSpec, secrets: Secrets) -> dict[str, str]:
         "users": {purpose: shlex.quote(user) for purpose, (user, _) in accounts.items()},
     }
     return {
-        **rendering.new_cluster(spec, dynamic(spec)["postgresql"]["parameters"], values),
+        **rendering.new_cluster_files(spec, dynamic(spec)["postgresql"]["parameters"], values),
         "owner_password": secrets.database_password,
         "passfile": "".join(
             f"{authentication.passfile_host_line('localhost', *account)}\n" for account in accounts.values()
@@ -242,7 +242,7 @@ def _tunnel(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
     """Return an HAProxy that ends the endpoints' mutual TLS. The nodes see its sessions as those of their own host."""
     name, nodes = f"{TUNNEL}{host.name}", [node for node in spec.nodes if node.host == host.name]
     own = _certificate(tls, name, host.address)
-    settings = rendering.tunnel(
+    settings = rendering.tunnel_config(
         {
             "nodes": nodes,
             "listen": host.listen_address,
@@ -266,7 +266,7 @@ def _tunnel(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
         # Changed settings make the container outdated, so `up` asks before it disconnects sessions.
         environment={
             "HAOP_SETTINGS": hashlib.sha256(settings.encode()).hexdigest()[:12],
-            "HAOP_CA_UNTIL": certificates.last_year(own["ca.crt"]),
+            "HAOP_CA_UNTIL": certificates.expiry_year(own["ca.crt"]),
         },
     )
 
@@ -274,7 +274,7 @@ def _tunnel(spec: ClusterSpec, host: HostSpec, tls: Path) -> Service:
 def _patroni(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets, access: str) -> dict[str, Any]:
     """Return a node's patroni.yml (Patroni's documentation, "YAML Configuration Settings"); JSON is valid YAML."""
     own = {"certfile": str(_FILES / "node.crt"), "keyfile": str(_FILES / "node.key")}
-    locale = [word.removeprefix("--").split("=") for word in rendering.locale(spec.postgres).split()]
+    locale = [word.removeprefix("--").split("=") for word in rendering.initdb_locale_options(spec.postgres).split()]
     return {
         "scope": spec.name,
         "namespace": "/haop/",
@@ -319,7 +319,7 @@ def _server(spec: ClusterSpec, node: NodeSpec, host: HostSpec, secrets: Secrets,
         "listen": f"{host.listen_address}:{node.port}",
         "connect_address": f"{host.address}:{node.port}",
         "database": maintenance.DATABASE,
-        "data_dir": layout(spec.postgres).data,
+        "data_dir": image_layout(spec.postgres).data,
         "bin_dir": _programs(spec),
         "bin_name": {"initdb": str(_FILES / "initdb.sh")},
         "custom_conf": str(_FILES / "postgresql.conf"),
@@ -413,5 +413,5 @@ def dynamic(spec: ClusterSpec) -> dict[str, Any]:
 
 def _feature_settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:
     """Return the settings that features add to those of a host's watcher."""
-    added = (module.settings(spec, host, secrets) for module in features.modules("watcher"))
+    added = (module.settings(spec, host, secrets) for module in features.feature_modules("watcher"))
     return {key: value for settings in added for key, value in settings.items()}

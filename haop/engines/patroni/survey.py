@@ -14,12 +14,12 @@ from haop.docker.helpers import run_isolated
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError, HostUnreachable, Refused
 from haop.etcd import client
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
-from haop.model.history import History, order
+from haop.model.history import History, most_advanced_first
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promote
+from haop.model.promotion import AcceptedLoss, Confirmations, KnownWal, Verdict, may_promote
 from haop.model.service import State
 from haop.postgres import control, observe
 from haop.project import losses
@@ -85,7 +85,7 @@ def most_advanced(found: Mapping[str, DataDirectory], last_leader: LastLeader | 
         )
     leader = last_leader.leader if last_leader else None
     preferred = sorted(found, key=lambda name: (not found[name].primary, name != leader))
-    return order({name: found[name].history for name in preferred})[0]
+    return most_advanced_first({name: found[name].history for name in preferred})[0]
 
 
 def confirmations(last_leader: LastLeader | None) -> Confirmations:
@@ -130,8 +130,10 @@ def may_start(
     elif is_whole or (data.primary and not last_leader.leader):
         record = replace(record, primaries=frozenset({name}))
     # One node without data is usual where etcd has none either: its host is new. A standby has the synchronous commits.
-    accept = Accept.LAST_COMMITS if not (last_leader or silent or removed) and len(blank) < 2 else Accept.NOTHING
-    verdict = may_promote(record, name, {each: Copy(found[each].history, eligible=False) for each in found}, accept)
+    accept = (
+        AcceptedLoss.LAST_COMMITS if not (last_leader or silent or removed) and len(blank) < 2 else AcceptedLoss.NOTHING
+    )
+    verdict = may_promote(record, name, {each: KnownWal(found[each].history, eligible=False) for each in found}, accept)
     if verdict.risk is None or verdict.ahead:
         return verdict
     # etcd names no leader after the clean stop of a cluster without a promotion. A node without data may be new.
@@ -218,7 +220,7 @@ def survey(nodes: PatroniNodes, except_for: Collection[str] = ()) -> Survey:
 
 def data_of(nodes: PatroniNodes, name: str) -> DataDirectory | None:
     """Return the state of a node's data directory; None if it has none."""
-    files, data = nodes.hosts.containers(name).files, PurePosixPath(layout(nodes.spec.postgres).data)
+    files, data = nodes.hosts.containers(name).files, PurePosixPath(image_layout(nodes.spec.postgres).data)
     if not (content := files.read(name, data / control.PATH)):
         return None
     state = control.parse(content)
@@ -226,7 +228,7 @@ def data_of(nodes: PatroniNodes, name: str) -> DataDirectory | None:
     if not state.clean and (record := _RECORD.search(run_on_volume(nodes, name, _LAST_RECORD))):
         timeline, last, complete = int(record[1]), Lsn.parse(record[2]), record[3] == "CHECKPOINT_SHUTDOWN"
     text = files.read(name, data / "pg_wal" / f"{timeline:08X}.history") if timeline > 1 else None
-    history = History(timeline, last, observe.forks((text or b"").decode(errors="replace")))
+    history = History(timeline, last, observe.parse_timeline_history((text or b"").decode(errors="replace")))
     return DataDirectory(system=state.system, history=history, primary=not state.standby, complete=complete)
 
 
@@ -241,7 +243,7 @@ def run_on_volume(nodes: PatroniNodes, node: str, script: str) -> str:
         found["Config"]["Image"],
         ("sh", "-euc", f"{path}; {script}"),
         lambda _: None,
-        environment={"PGDATA": layout(nodes.spec.postgres).data},
+        environment={"PGDATA": image_layout(nodes.spec.postgres).data},
         folders={},
         volumes_from=node,
         capabilities=(),

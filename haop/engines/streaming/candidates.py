@@ -11,7 +11,7 @@ from haop.engines.streaming.members import Members
 from haop.errors import HaopError
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept, Confirmations, Copy, Verdict, may_promote, most_advanced, standby_copies
+from haop.model.promotion import AcceptedLoss, Confirmations, KnownWal, Verdict, may_promote, most_advanced, standby_wal
 from haop.model.server import Role
 from haop.model.status import ClusterStatus, Unreachable
 from haop.system.tolerance import tolerated
@@ -23,8 +23,8 @@ def of_standby(
     members: Members,
     status: ClusterStatus,
     name: str,
-    copies: Mapping[str, Copy],
-    accept: Accept,
+    copies: Mapping[str, KnownWal],
+    accept: AcceptedLoss,
     *,
     dead: Collection[str] = (),
 ) -> Verdict:
@@ -48,7 +48,7 @@ def of_standby(
     return may_promote(unconfirmed_standbys.confirmations(members.project, primaries), name, copies, accept)
 
 
-def of_former_primary(members: Members, status: ClusterStatus, name: str, accept: Accept) -> Verdict:
+def of_former_primary(members: Members, status: ClusterStatus, name: str, accept: AcceptedLoss) -> Verdict:
     """Return whether a stopped node with a primary's data may start as the primary."""
     former = former_primaries(members, status)
     own = replace(former[name].history, end=_ALL_WAL)
@@ -59,7 +59,7 @@ def of_former_primary(members: Members, status: ClusterStatus, name: str, accept
     record = unconfirmed_standbys.confirmations(members.project, recorded | unfenced | {name})
     if unfenced - {name}:  # the record does not cover two primaries
         record = Confirmations(primaries=record.primaries)
-    return may_promote(record, name, {**former, **standby_copies(status), name: Copy(own)}, accept)
+    return may_promote(record, name, {**former, **standby_wal(status), name: KnownWal(own)}, accept)
 
 
 def last_primaries(members: Members, status: ClusterStatus, read: Collection[str] = ()) -> frozenset[str]:
@@ -71,7 +71,7 @@ def last_primaries(members: Members, status: ClusterStatus, read: Collection[str
     return frozenset(name for name in recorded if name in read or not has_standby_data(members, name))
 
 
-def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]:
+def former_primaries(members: Members, status: ClusterStatus) -> dict[str, KnownWal]:
     """Return the nodes with a primary's data that do not answer, the most advanced first.
 
     The end of their WAL is not read.
@@ -81,7 +81,7 @@ def former_primaries(members: Members, status: ClusterStatus) -> dict[str, Copy]
     recorded = members.promotions.last_primaries
     silent = [node for node in status.nodes if isinstance(node, Unreachable) or node.service.intruder]
     copies = {
-        node.name: Copy(
+        node.name: KnownWal(
             History(0, Lsn(0)) if node.service.needs_rebuild else history_on_disk(members, node.name),
             exact=False,
             eligible=not node.service.fenced,
@@ -102,16 +102,14 @@ def history_on_disk(members: Members, name: str) -> History:
 def describe(members: Members, status: ClusterStatus) -> dict[str, str]:
     """Return what each node has, for the question before a loss."""
     former = former_primaries(members, status)
-    found = {name: f"a standby, {copy}" for name, copy in standby_copies(status).items()}
+    found = {name: f"a standby, {copy}" for name, copy in standby_wal(status).items()}
     for node in status.nodes:
         if node.name in former:
             timeline = former[node.name].history.timeline
             found[node.name] = f"the data of a primary on timeline {timeline}" if timeline else "unusable data"
         elif node.name not in found:
             found[node.name] = "a standby that does not answer" if members.role_on_disk(node.name) else "no data"
-    latest = max(
-        (copy.history for copy in {**former, **standby_copies(status)}.values()), key=lambda each: each.timeline
-    )
+    latest = max((copy.history for copy in {**former, **standby_wal(status)}.values()), key=lambda each: each.timeline)
     archive = {"backups": f"WAL of timeline {members.promotions.timeline}"} if is_archive_ahead(members, latest) else {}
     return {**{node.name: found[node.name] for node in status.nodes}, **archive}
 

@@ -16,7 +16,7 @@ from haop.engines.work import MAY_BE_STARTING
 from haop.errors import DeadlineExceeded, Degraded, HaopError, NoPrimary
 from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
-from haop.model.status import FULL, ClusterStatus, Unreachable, blockage, no_primary_error, remedy
+from haop.model.status import FULL, ClusterStatus, Unreachable, blocked_ports_message, no_primary_error, refusal_hint
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.postgres.settings import with_user
@@ -138,7 +138,7 @@ class _Converging:
         with guard_hold.hold(project):  # both would spoil a promotion
             self.require_one_primary()
             recovery.repoint_standbys(self.members)
-        guard_hold.note_primary(project)
+        guard_hold.end_hold_until_primary(project)
         with self.progress.step("set up roles and slots"):
             self.set_up_primary()
         with self.members.sessions.reusing():  # the passwords are set, and a login costs more than an observation
@@ -285,7 +285,7 @@ class _Converging:
     def await_primary(self) -> None:
         if not self._is_primary_known():
             if blocked := blindness.observe(self.members.observe, self.runtime, self.members.role_on_disk).blocked:
-                raise Degraded(blockage(blocked), hint=remedy(blocked[0]))
+                raise Degraded(blocked_ports_message(blocked), hint=refusal_hint(blocked[0]))
             with self.progress.step("wait for the primary to start"):
                 wait_until(
                     self._is_primary_known,
@@ -387,6 +387,8 @@ def _converge_passwords(members: Members, primary: BoundedConnection) -> None:
     members.runtime.refresh([node.name for node in members.spec.nodes])
     for standby in members.observe().standbys:
         with members.connected(standby.name) as connection:
-            if upstream := with_user(replication.upstream(connection), secrets.replication_user, primary.info.dbname):
-                replication.follow(connection, upstream, members.spec.node(standby.name).slot)
+            if upstream := with_user(
+                replication.primary_conninfo(connection), secrets.replication_user, primary.info.dbname
+            ):
+                replication.repoint_standby(connection, upstream, members.spec.node(standby.name).slot)
     primary_setup.remember(members.project, secrets)

@@ -26,11 +26,11 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.hint import Hint, only_up
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept, Verdict, after_salvage, most_advanced, standby_copies
+from haop.model.promotion import AcceptedLoss, Verdict, after_salvage, most_advanced, standby_wal
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
-from haop.model.status import ClusterStatus, Reachable, Unreachable, put_back_error, refusal, remedy
+from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal_hint, refusal_message, replaced_data_error
 from haop.postgres import replication
 from haop.postgres.connection import BoundedConnection
 from haop.project import losses
@@ -48,14 +48,14 @@ class PromotionPolicy:
     """When a standby may be promoted."""
 
     salvage: bool = True  # first replay the dead primary's WAL that the standby lacks
-    accept: Accept = Accept.NOTHING
+    accept: AcceptedLoss = AcceptedLoss.NOTHING
     flushed: tuple[str, int, Lsn] | None = None  # the primary, its timeline and its WAL, as the guard last saw them
 
     @classmethod
     def of(cls, members: Members, *, accept_loss: bool = False) -> Self:
         """Return the policy according to `haop.toml` and the operator."""
-        usual = Accept.NOTHING if members.spec.synchronous else Accept.LAST_COMMITS
-        return cls(salvage=members.spec.guard.salvage, accept=Accept.LOSS if accept_loss else usual)
+        usual = AcceptedLoss.NOTHING if members.spec.synchronous else AcceptedLoss.LAST_COMMITS
+        return cls(salvage=members.spec.guard.salvage, accept=AcceptedLoss.LOSS if accept_loss else usual)
 
 
 def plan(members: Members, status: ClusterStatus, to: str | None, policy: PromotionPolicy) -> Promotion:
@@ -71,11 +71,11 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
     require_no_primary(status)
     for node in status.nodes:  # a standby has the data that the owner has replaced
         if node.service.put_back and members.promotions.last_primaries <= {node.name}:
-            raise put_back_error(node.name)
+            raise replaced_data_error(node.name)
     # Fence everything that is not a standby for certain: a primary whose data were deleted may still be running.
     roles = {name: members.role_of_data(name) for name in _unfenced(status)}
     fence = (*(name for name in roles if roles[name] is not Role.STANDBY), *(n.name for n in status.fence_broken))
-    if to and to not in standby_copies(status) and _can_be_reinstated(members, status, to, policy):
+    if to and to not in standby_wal(status) and _can_be_reinstated(members, status, to, policy):
         return _plan_reinstatement(members, status, to, tuple(name for name in fence if name != to), policy)
     if not status.standbys:
         hint = hints.without_primary(members, status)
@@ -83,11 +83,11 @@ def plan(members: Members, status: ClusterStatus, to: str | None, policy: Promot
             hint = only_up("start the nodes")
         raise NoPrimary("no standby answers: there is nothing to promote", hint=hint)
     chosen = candidate(status, to)
-    verdict = candidates.of_standby(members, status, chosen, standby_copies(status), policy.accept, dead=fence)
+    verdict = candidates.of_standby(members, status, chosen, standby_wal(status), policy.accept, dead=fence)
     if not verdict.allowed and (verdict.ahead or not (policy.salvage and _has_source(members, status, roles))):
         raise Refused(str(verdict.risk), hint=hints.after_refusal(members, status, chosen, verdict))
     sooner = ready_sooner(status, chosen) if policy.salvage and to is None else None
-    found = candidates.describe(members, status) if policy.accept is Accept.LOSS else {}
+    found = candidates.describe(members, status) if policy.accept is AcceptedLoss.LOSS else {}
     return Promotion(chosen, fence, ready_sooner=sooner, risk=verdict.risk if found else None, candidates=found)
 
 
@@ -101,14 +101,15 @@ def _can_be_reinstated(members: Members, status: ClusterStatus, name: str, polic
     if status.node(name).service.fenced:
         return True
     return (
-        policy.accept is Accept.LOSS and not candidates.of_former_primary(members, status, name, Accept.NOTHING).allowed
+        policy.accept is AcceptedLoss.LOSS
+        and not candidates.of_former_primary(members, status, name, AcceptedLoss.NOTHING).allowed
     )
 
 
 def _plan_reinstatement(
     members: Members, status: ClusterStatus, name: str, fence: tuple[str, ...], policy: PromotionPolicy
 ) -> Promotion:
-    accept = Accept.LOSS if policy.accept is Accept.LOSS else Accept.NOTHING
+    accept = AcceptedLoss.LOSS if policy.accept is AcceptedLoss.LOSS else AcceptedLoss.NOTHING
     verdict = candidates.of_former_primary(members, status, name, accept)
     if not verdict.allowed:
         error = Refused if status.standbys else NoPrimary
@@ -304,7 +305,7 @@ class Failover:
         Raises:
             HaopError: it may lack acknowledged writes, and that is not accepted.
         """
-        members, copies = self._members, standby_copies(status)
+        members, copies = self._members, standby_wal(status)
         complete = {ARCHIVE if each.node == ARCHIVED else str(each.node) for each in done.salvaged if each.complete}
         if complete - {ARCHIVE}:  # the salvage has compared their timelines
             complete |= members.promotions.last_primaries - copies.keys()
@@ -410,7 +411,9 @@ def require_no_primary(status: ClusterStatus) -> None:
             ),
         )
     if refusing := status.refusing_primary:
-        raise Refused(f"{refusal(refusing)}; a failover only replaces a failed primary", hint=remedy(refusing))
+        raise Refused(
+            f"{refusal_message(refusing)}; a failover only replaces a failed primary", hint=refusal_hint(refusing)
+        )
 
 
 def candidate(status: ClusterStatus, to: str | None) -> str:
@@ -419,7 +422,7 @@ def candidate(status: ClusterStatus, to: str | None) -> str:
     Raises:
         Refused: that standby does not answer, or none does.
     """
-    for name in most_advanced(standby_copies(status)):
+    for name in most_advanced(standby_wal(status)):
         if to in {None, name}:
             return name
     hint = Hint("start it: haop up; or leave the choice to haop: haop failover", "failover", "up") if to else only_up()

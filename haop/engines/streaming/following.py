@@ -176,7 +176,11 @@ def seems_to_need_lost_wal(members: Members, name: str, primary: str, timeline: 
         is_earlier = control_file.needed_timeline < timeline
         history = (members.data.read(primary, path) or b"").decode(errors="replace") if is_earlier else ""
         return not history_includes(
-            control_file.needed, control_file.needed_timeline, timeline, flushed, observe.forks(history)
+            control_file.needed,
+            control_file.needed_timeline,
+            timeline,
+            flushed,
+            observe.parse_timeline_history(history),
         )
     return False
 

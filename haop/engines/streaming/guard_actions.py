@@ -16,7 +16,7 @@ from haop.engines.streaming.sync_standbys import SyncStandbys
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
-from haop.model.promotion import Accept
+from haop.model.promotion import AcceptedLoss
 from haop.model.server import Role, Slot
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import control, observe, replication
@@ -84,7 +84,7 @@ class StreamingGuardOperations:
         members = self._members
         policy = replace(PromotionPolicy.of(members), flushed=flushed)
         if not certain:
-            policy = replace(policy, accept=Accept.NOTHING)
+            policy = replace(policy, accept=AcceptedLoss.NOTHING)
 
         def note_and_wait(event: str, node: str) -> None:
             note(event, node)
@@ -123,7 +123,7 @@ class StreamingGuardOperations:
             members.promotions.settle(primary)
             with members.connected(primary) as connection:
                 replication.ensure_slots(connection, [node.slot for node in members.spec.nodes if node.name != primary])
-            recovery.repoint_standbys(members, but=claims.claimed(members.project))
+            recovery.repoint_standbys(members, but=claims.claimed_services(members.project))
         return discarded_wal.collect(members.project, members.data).removeprefix("; ")
 
     def reconcile(self, silent: frozenset[str], unconfirmed_seconds: Mapping[str, float]) -> tuple[str, ...]:

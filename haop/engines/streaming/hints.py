@@ -3,7 +3,7 @@
 from haop.engines.streaming import candidates
 from haop.engines.streaming.members import Members
 from haop.model.hint import Hint, only_up
-from haop.model.promotion import Accept, Verdict
+from haop.model.promotion import AcceptedLoss, Verdict
 from haop.model.status import ClusterStatus
 
 _RESTORE = Hint("restore a backup: haop down --volumes, then haop up --from-backup", "up")
@@ -34,7 +34,7 @@ def _unknown_wal(members: Members, status: ClusterStatus, name: str, verdict: Ve
         return Hint(f"{wait}; only if that is impossible, {_accept(name)}", includes=[wait, _accept(name)])
     former = candidates.former_primaries(members, status)
     for each in (each for each in former if each in verdict.unknown):
-        if candidates.of_former_primary(members, status, each, Accept.NOTHING).allowed:
+        if candidates.of_former_primary(members, status, each, AcceptedLoss.NOTHING).allowed:
             return _reinstate(status, each, instead_of=name)
     if name in former and candidates.is_archive_ahead(members, former[name].history):
         return Hint(
@@ -81,7 +81,7 @@ def _former_primary(members: Members, status: ClusterStatus) -> str:
             "failover",
             includes=[_RESTORE],
         )
-    verdict = candidates.of_former_primary(members, status, name, Accept.NOTHING)
+    verdict = candidates.of_former_primary(members, status, name, AcceptedLoss.NOTHING)
     if verdict.allowed:
         return Hint(f"make {name} primary again: haop failover --to {name}", "failover")
     if any(each in former for each in verdict.unknown) and not verdict.ahead:

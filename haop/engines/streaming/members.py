@@ -21,13 +21,13 @@ from haop.engines.streaming.archive import ArchivedWal
 from haop.engines.streaming.promotions import Promotions
 from haop.errors import HaopError, Refused
 from haop.model import authentication
-from haop.model.config.sections import SERVER_ENV, layout
+from haop.model.config.sections import SERVER_ENV, image_layout
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
 from haop.model.hint import Hint
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.model.promotion import most_advanced, standby_copies
+from haop.model.promotion import most_advanced, standby_wal
 from haop.model.server import Role
 from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
 from haop.model.settings import ARCHIVE, eligible_sync_names
@@ -83,7 +83,7 @@ class Members(Nodes):
             from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
             self._require_authority()
-            certificates.authority(self._tls, self.spec.name)
+            certificates.ensure_authority(self._tls, self.spec.name)
         return {
             node.name: service(
                 self.spec,
@@ -101,7 +101,7 @@ class Members(Nodes):
         if (self._tls / "ca.crt").exists():
             return
         try:
-            if applied.restore(self.project.root, self.runtime.applied_files(), only=applied.TLS):
+            if applied.restore_missing_files(self.project.root, self.runtime.applied_files(), only=applied.TLS):
                 return
             states = {node.name: self.runtime.state(node.name) for node in self.spec.nodes}
         except Refused:  # a new project without Docker: the command that starts something reports it
@@ -164,7 +164,7 @@ class Members(Nodes):
         highest = self.promotions.highest_timeline(status)
         # Whether every acknowledged write so far is in the archive.
         archived = self.spec.zero_loss and ARCHIVE not in unconfirmed_standbys.names(self.project)
-        standbys = [each for each in most_advanced(standby_copies(status)) if each != name and self.sync]
+        standbys = [each for each in most_advanced(standby_wal(status)) if each != name and self.sync]
         if self.spec.sync_strict and not standbys:
             standbys = [node.name for node in self.spec.nodes if node.name != name]
         synchronous = eligible_sync_names([*standbys, *([ARCHIVE] if archived else [])], standbys.index)
@@ -225,16 +225,16 @@ class Members(Nodes):
             pause=0.004,
             waiting_for=f"{name} to end recovery",
             hint=f"haop logs --node {name}",
-            progress=lambda: replication.replay_work(connection, name),
+            progress=lambda: replication.replay_progress(connection, name),
         )
 
     def repoint(self, standby: str, primary: str) -> None:
         """Make a running standby follow another primary, with its slot there."""
         with self.connected(standby) as connection:
-            followed = replication.upstream(connection)
+            followed = replication.primary_conninfo(connection)
             if followed:
                 conninfo = with_endpoint(followed, self.runtime.endpoint(primary, peers=True))
-                replication.follow(connection, conninfo, self.spec.node(standby).slot)
+                replication.repoint_standby(connection, conninfo, self.spec.node(standby).slot)
             replication.drop_slots(connection, [node.slot for node in self.spec.nodes])
         if not followed:  # primary_conninfo was removed by hand: the node script sets it at the next start
             self.runtime.stop(standby)
@@ -323,7 +323,7 @@ def service(
         secrets=_secrets(spec, node, passwords, peers, tls, unattended=unattended),
         port=node.port,
         listens_on=_PORT,
-        volume=Volume(target=layout(spec.postgres).mount, source=node.volume),
+        volume=Volume(target=image_layout(spec.postgres).mount, source=node.volume),
         init_scripts=posixpath.join("..", scripts) if (scripts := spec.compose.init_scripts) else None,
         capabilities=_CAPABILITIES,
         reaps=True,

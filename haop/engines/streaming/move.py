@@ -7,7 +7,7 @@ from haop.engines.streaming.members import Members, shutdown_checkpoint, stop_cl
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
-from haop.model.promotion import most_advanced, standby_copies
+from haop.model.promotion import most_advanced, standby_wal
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.postgres.connection import connected
@@ -92,7 +92,7 @@ def take_over(members: Members, last: Lsn, progress: Progress) -> None:
 
 def _running_standby(members: Members) -> str | None:
     """Return the node that is running as a standby of the other cluster, if any."""
-    return next(iter(most_advanced(standby_copies(members.observe()))), None)
+    return next(iter(most_advanced(standby_wal(members.observe()))), None)
 
 
 def _former_primary(members: Members) -> str:

@@ -7,7 +7,7 @@ from haop.engines.streaming import candidates, following, hints
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
-from haop.model.promotion import Accept
+from haop.model.promotion import AcceptedLoss
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
@@ -47,7 +47,7 @@ def require_last(members: Members, name: str | None = None) -> str:
     if (name := name or next(iter(former), None)) is None or name not in former:
         hint = hints.without_primary(members, status)
         raise MayLoseWrites("no stopped node has the data of a primary", hint=hint)
-    verdict = candidates.of_former_primary(members, status, name, Accept.NOTHING)
+    verdict = candidates.of_former_primary(members, status, name, AcceptedLoss.NOTHING)
     if not verdict.allowed:
         hint = hints.after_refusal(members, status, name, verdict)
         raise MayLoseWrites(f"cannot make {name} primary again: {verdict.risk}", hint=hint)

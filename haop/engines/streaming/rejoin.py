@@ -11,7 +11,7 @@ from haop.errors import HaopError, Refused
 from haop.model.hint import Hint, tablespace_removal
 from haop.model.server import Role
 from haop.model.service import State
-from haop.model.status import ClusterStatus, Reachable, put_back_error
+from haop.model.status import ClusterStatus, Reachable, replaced_data_error
 from haop.project import claims, guard_hold
 from haop.system.waiting import wait_until
 
@@ -66,7 +66,7 @@ def plan_rejoin(members: Members, status: ClusterStatus, node: str) -> Rejoining
 
 def _require_own_files(status: ClusterStatus, node: str) -> None:
     if status.node(node).service.put_back:
-        raise put_back_error(node)
+        raise replaced_data_error(node)
 
 
 def _restart(members: Members, status: ClusterStatus, node: str) -> None:

@@ -12,7 +12,7 @@ from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model import external_files
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
-from haop.model.settings import Pending, Restarts
+from haop.model.settings import PendingSetting, Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
 from haop.postgres import settings
 from haop.project import claims, guard_hold
@@ -194,7 +194,7 @@ def _primary(members: Members) -> str:
     return observed.primary.name
 
 
-def _pending_on(members: Members, name: str) -> tuple[Pending, ...]:
+def _pending_on(members: Members, name: str) -> tuple[PendingSetting, ...]:
     with members.connected(name) as connection:
         return settings.read_pending(connection)
 

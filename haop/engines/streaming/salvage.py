@@ -82,7 +82,7 @@ def salvage_wal(
                 if (
                     not result.trouble
                 ):  # the standby has kept the files; its promotion would copy the last one twice more
-                    replication.override(connection, "restore_command", "")
+                    replication.override_setting(connection, "restore_command", "")
         if unreadable and not result.trouble:
             result = replace(result, end=None, trouble=f"another node may have been the last primary: {unreadable}")
     except (HaopError, OSError) as error:
@@ -100,7 +100,7 @@ def history_on_disk(data: Files, name: str, highest: int) -> History:
     """
     timeline = _newest_timeline(data, name, control.parse(data.read(name, control.PATH) or b"").timeline, highest)
     content = data.read(name, _WAL / f"{timeline:08X}.history") if timeline > 1 else None
-    history = History(timeline, Lsn(0), observe.forks((content or b"").decode(errors="replace")))
+    history = History(timeline, Lsn(0), observe.parse_timeline_history((content or b"").decode(errors="replace")))
     return replace(history, end=history.begin)
 
 
@@ -198,7 +198,9 @@ def _layout(data: Files, node: str, timeline: int, at: StandbyPosition) -> WalLa
     forks = at.forks
     if timeline > 1:
         history = data.read(node, _WAL / f"{timeline:08X}.history")
-        forks = observe.forks((history or b"").decode()) if timeline > at.timeline or history else at.forks
+        forks = (
+            observe.parse_timeline_history((history or b"").decode()) if timeline > at.timeline or history else at.forks
+        )
     if forks[: len(at.forks)] != at.forks:
         raise HaopError(f"the standby's timeline {at.timeline} is not in the history of {node}")
     if timeline > at.timeline:

@@ -131,7 +131,7 @@ class Switchover:
                     self._members,
                     old,
                     seconds=_STOP_SECONDS,
-                    may_kill=partial(replication.received, standby),
+                    may_kill=partial(replication.has_received, standby),
                     is_dead=self._fence_if_dead,
                 )
                 killed = cleanup.enter_context(stop)
@@ -139,7 +139,7 @@ class Switchover:
                 fence = cleanup.enter_context(ThreadPoolExecutor(1, "fence")).submit(data.fence, old)
                 last = self._last_record()
                 wait_until(
-                    lambda: replication.received(standby, last),
+                    lambda: replication.has_received(standby, last),
                     deadline=_LAST_BYTES_SECONDS,
                     pause=0.002,
                     waiting_for=f"{self.plan.new} to receive the end of {old}'s WAL at {last}",

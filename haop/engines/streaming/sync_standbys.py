@@ -30,7 +30,7 @@ from haop.model.config.spec import Durability
 from haop.model.lsn import Lsn
 from haop.model.server import Sender
 from haop.model.service import Endpoint, State
-from haop.model.settings import ARCHIVE, eligible_sync_names, quorum
+from haop.model.settings import ARCHIVE, eligible_sync_names, synchronous_standby_names
 from haop.model.status import ClusterStatus, Reachable
 from haop.postgres import observe, replication
 from haop.postgres.connection import BoundedConnection, Login, connected
@@ -124,7 +124,7 @@ class SyncStandbys:
         recovered = {name for name in steady_names if self._has_caught_up(status, primary, name)}
         self._lsn = server.lsn
         current = _names_in(server.synchronous_standby_names) & {*others}
-        set_by_haop = quorum(current) == server.synchronous_standby_names
+        set_by_haop = synchronous_standby_names(current) == server.synchronous_standby_names
         changes = self._record_removed(current if set_by_haop else set(), primary)
         wanted = (current - gone) | recovered
         if not set_by_haop and not wanted:

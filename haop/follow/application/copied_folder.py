@@ -36,7 +36,9 @@ class CopiedFolder:
 
     def write(self, root: Path, spec: ClusterSpec) -> None:
         """Write the adoption's record, and the override for the cluster in `root`. Safe to repeat."""
-        text = override_text.for_cluster(self.lines.text, spec, database_image.for_override(spec, self.declared_image))
+        text = override_text.for_cluster(
+            self.lines.text, spec, database_image.image_for_override(spec, self.declared_image)
+        )
         override = relocation.with_project_folder(
             replace(self.lines, text=override_text.with_project(text, self.lines.project.name)), root
         )
@@ -57,11 +59,11 @@ def plan(original: AdoptionRecord, folder: Path, project_folder: str) -> CopiedF
     config = _configuration(override, original.override)
     volume = _volume_at(config, override.service, original.taken.mount)
     declared = compose_project.image_of(config["services"][override.service])
-    copied = expected(original, folder / project_folder, config["name"], volume, declared)
+    copied = predict(original, folder / project_folder, config["name"], volume, declared)
     return replace(copied, other_volumes=_other_volumes(config, override.service), has_files=True)
 
 
-def expected(
+def predict(
     original: AdoptionRecord, root: Path, name: str, volume: str | None, declared_image: str | None
 ) -> CopiedFolder:
     """Describe the copied folder around the project folder `root`, without reading its files.

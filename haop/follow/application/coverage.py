@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.application.declared import Site
+from haop.application.declared import ComposeLocation
 from haop.application.mount_names import is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override_record import override_of
@@ -13,7 +13,7 @@ from haop.errors import HaopError
 from haop.file_sync import survey, synced_mounts
 from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts
 from haop.file_sync.survey import Survey
-from haop.follow import stored
+from haop.follow import peer_files
 from haop.follow.application import running_services
 from haop.follow.findings import follow_command
 from haop.model.config import reading
@@ -39,23 +39,26 @@ def findings(project: Project, paired: Pairing) -> Iterator[Finding]:
         message = "[follow] has files = true, but no places are chosen, so no file is copied"
         yield Finding(code="files-not-set-up", severity=Severity.WARNING, message=message, hint=command)
     elif paired.stage is Stage.SOURCE and (found := survey.examine(project, only_mounts=True)) and not found.problem:
-        yield from of_mounts(found, record, (*found.exclude, *their_exclude(project)), command)
+        yield from mount_findings(found, record, (*found.exclude, *peer_exclude(project)), command)
     elif paired.stage is Stage.FOLLOWER:
-        yield from of_follower(project, paired)
+        yield from follower_findings(project, paired)
 
 
-def of_follower(project: Project, paired: Pairing) -> Iterator[Finding]:
+def follower_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
     """Yield findings for the mounts and images that the synced Compose files need and the follower lacks.
 
     A failure is only logged, because it must not stop a promotion.
     """
     with tolerated("the application's volumes and images were not examined", HaopError, OSError):
-        if not ((record := synced_mounts.active(project)) and (found := survey.examine(project))) or found.problem:
+        if (
+            not ((record := synced_mounts.read_if_enabled(project)) and (found := survey.examine(project)))
+            or found.problem
+        ):
             return
-        command, exclude = f"{follow_command(paired)} --files", (*found.exclude, *their_exclude(project))
+        command, exclude = f"{follow_command(paired)} --files", (*found.exclude, *peer_exclude(project))
         found = replace(found, omitted={**found.omitted, **_only_on_source(project, found, record)})
         # Only the source's containers show all the mounts that an entry of exclude may name.
-        yield from (each for each in of_mounts(found, record, exclude, command) if each.code == NOT_COPIED)
+        yield from (each for each in mount_findings(found, record, exclude, command) if each.code == NOT_COPIED)
         if missing := _missing_images(project, found):
             message = (
                 f"this follower lacks images, which a promotion must pull or build: {', '.join(missing)}; "
@@ -64,26 +67,26 @@ def of_follower(project: Project, paired: Pairing) -> Iterator[Finding]:
             yield Finding(code="follower-lacks-images", severity=Severity.INFO, message=message)
 
 
-def new_volumes(project: Project, paired: Pairing) -> Iterator[Finding]:
+def new_volume_findings(project: Project, paired: Pairing) -> Iterator[Finding]:
     """Yield a finding if the application uses volumes of its Compose project that are not synced.
 
     This is for the source's guard, which reads no Compose file.
     """
-    report, record = running_services.own(project.records, paired.term), synced_mounts.active(project)
+    report, record = running_services.read_own(project.records, paired.term), synced_mounts.read_if_enabled(project)
     if not (report and record and (override := override_of(project)) and (link := link_of(project.spec))):
         return
-    prefix, exclude = f"{override.project.name}_", (*link.exclude, *their_exclude(project))
+    prefix, exclude = f"{override.project.name}_", (*link.exclude, *peer_exclude(project))
     known = {*record.declined, *exclude, *(each.name for each in record.places)}
     volumes = {source for _, _, source in report.uncopied() if source.startswith(prefix)} - known
     if names := sorted({each.removeprefix(prefix) for each in volumes} - known):
         yield _not_copied(names, f"on {paired.peer}: haop follow --files")
 
 
-def uncopyable(project: Project) -> list[str]:
+def unsyncable_mounts(project: Project) -> list[str]:
     """Return the mounts with data that this follower cannot sync, and that the user has not excluded."""
     with tolerated("the application's mounts were not examined", HaopError, OSError):
-        if (record := synced_mounts.active(project)) and (found := survey.examine(project, only_mounts=True)):
-            report, exclude = running_services.of_source(project.records), (*found.exclude, *their_exclude(project))
+        if (record := synced_mounts.read_if_enabled(project)) and (found := survey.examine(project, only_mounts=True)):
+            report, exclude = running_services.read_source(project.records), (*found.exclude, *peer_exclude(project))
             names = {name for name, why in found.omitted.items() if why in {Omission.ANONYMOUS, Omission.SINGLE_FILE}}
             names |= {each.mount.name for each in found.places if not record.includes(each.location)} & {
                 *record.declined
@@ -95,7 +98,7 @@ def uncopyable(project: Project) -> list[str]:
     return []
 
 
-def of_mounts(found: Survey, record: SyncedMounts, exclude: Sequence[str], command: str) -> Iterator[Finding]:
+def mount_findings(found: Survey, record: SyncedMounts, exclude: Sequence[str], command: str) -> Iterator[Finding]:
     """Yield findings for mounts that are not synced, and for entries of `exclude` that name no mount. Pure."""
     missing = [each.mount.name for each in found.places if not record.includes(each.location)]
     missing = [name for name in missing if name not in record.declined and not is_excluded(name, exclude)]
@@ -124,7 +127,7 @@ def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> di
 
     The files here may be older, edited or fewer.
     """
-    report = running_services.of_source(project.records)
+    report = running_services.read_source(project.records)
     return {
         location: Omission.UNDECLARED
         for service, target, location in (report.uncopied() if report else ())
@@ -135,13 +138,16 @@ def _only_on_source(project: Project, found: Survey, record: SyncedMounts) -> di
 def _missing_images(project: Project, found: Survey) -> list[str]:
     override = override_of(project)
     assert override
-    docker, names = Containers("", None), {Site.of(override.project).named(each.name) for each in found.images}
+    docker, names = (
+        Containers("", None),
+        {ComposeLocation.of(override.project).named(each.name) for each in found.images},
+    )
     return sorted(name for name in names if not docker.has_image(name))
 
 
-def their_exclude(project: Project) -> list[str]:
+def peer_exclude(project: Project) -> list[str]:
     """Return the entries of `[follow] exclude` on the other machine."""
     with suppress(ValueError, LookupError, TypeError):
-        table = reading.parse(stored.read(project.records, PEER_FILES)[CONFIG])[TABLE]
+        table = reading.parse(peer_files.read(project.records, PEER_FILES)[CONFIG])[TABLE]
         return [str(each).rstrip("/") for each in table["exclude"]]
     return []

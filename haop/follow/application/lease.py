@@ -65,7 +65,7 @@ class Lease:
         if running := stopping.running_services(self._project):
             raise Refused(f"another program has started {', '.join(running)} there", hint=_REPEAT)
 
-    def tend(self, stage: Stage) -> None:
+    def reconcile_application(self, stage: Stage) -> None:
         """Start or retire the application as this machine's stage requires, unless a lease is held.
 
         Call it often. It does not block.
@@ -78,11 +78,11 @@ class Lease:
     def _reconcile_application(self, stage: Stage) -> None:
         project = self._project
         with tolerated("the application's containers do not fit this machine's role", HaopError, OSError):
-            if (running := locks.command(project)) and running.get("command") in {"promote", "follow"}:
+            if (running := locks.command_record(project)) and running.get("command") in {"promote", "follow"}:
                 return
             if stage is Stage.SOURCE:
-                stopping.undo(project, starts=True)
+                stopping.restore_containers(project, starts=True)
             elif stage in {Stage.FOLLOWER, Stage.DEMOTED} and not self._is_retired:
-                if synced_mounts.active(project) or stopping.stopped_services(project):
-                    stopping.retire(project)
+                if synced_mounts.read_if_enabled(project) or stopping.stopped_services(project):
+                    stopping.keep_stopped(project)
                 self._is_retired = True

@@ -64,34 +64,34 @@ def examine(cluster: Cluster, node: str) -> Readiness | None:
     paired, link, override = pairing.read(project.records), link_of(project.spec), override_record.override_of(project)
     if not (paired and link and override):
         return None
-    reporting.ask_source(project)
-    problems = [*of_file_sync(project, paired)] if link.files else []
+    reporting.fetch_source_report(project)
+    problems = [*file_sync_problems(project, paired)] if link.files else []
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
     stack = Stack(project.spec.name, paired, override, cluster.runtime.containers(node))
     stack_problems, is_password_checked = stack.examine(verifiers)
     if stale := service_images.ServiceImages(project, cluster.runtime.containers(node)).stale():
-        hint = service_images.way_out(stale, paired) + ("" if link.files else " --files")
-        problems.append(Problem("image", service_images.summary(stale, paired), hint))
+        hint = service_images.stale_hint(stale, paired) + ("" if link.files else " --files")
+        problems.append(Problem("image", service_images.stale_message(stale, paired), hint))
     return Readiness(
         copies_files=link.files,
         problems=(*problems, *stack_problems),
         is_password_checked=is_password_checked,
-        are_images_compared=bool(running_services.of_source(project.records)),
-        uncopied=tuple(coverage.uncopyable(project)),
+        are_images_compared=bool(running_services.read_source(project.records)),
+        uncopied=tuple(coverage.unsyncable_mounts(project)),
     )
 
 
-def of_file_sync(project: Project, paired: Pairing) -> Iterator[Problem]:
+def file_sync_problems(project: Project, paired: Pairing) -> Iterator[Problem]:
     """Yield the problems of the file sync: outdated files, held deletions, and mounts that are not synced."""
     now = time.time()
-    status = sync_status.of_term(project.records, paired.term) or FileSyncStatus(term=paired.term, since=now)
+    status = sync_status.read_for_term(project.records, paired.term) or FileSyncStatus(term=paired.term, since=now)
     report = FilesReport(state=status, container=sync_status.container_name(project.spec.name), at=now)
     for finding in (
-        [findings.too_old(paired, report)] if status.copied_at is None else findings.problems(paired, report)
+        [findings.outdated_finding(paired, report)] if status.copied_at is None else findings.problems(paired, report)
     ):
         yield Problem("files", finding.message, finding.hint)
-    for finding in coverage.of_follower(project, paired):
+    for finding in coverage.follower_findings(project, paired):
         if finding.code == coverage.NOT_COPIED:
             yield Problem("files", finding.message, finding.hint)
 
@@ -100,7 +100,7 @@ def refused_logins(cluster: Cluster, node: str, override: Override) -> list[logi
     """Return the passwords in the application's files that this node does not accept."""
     with cluster.connected(node) as session:
         verifiers: dict[str, str] = dict(session.execute(_VERIFIERS).fetchall())
-    found = logins.examine(compose_project.configuration(override.project), override.service, verifiers)
+    found = logins.check_logins(compose_project.configuration(override.project), override.service, verifiers)
     return [each for each in found if not each.is_accepted]
 
 
@@ -130,7 +130,7 @@ class Stack:
         ]
         if self._override.service not in config["services"]:
             return problems, False
-        found = logins.examine(config, self._override.service, verifiers)
+        found = logins.check_logins(config, self._override.service, verifiers)
         return [*problems, *(self._refused(each) for each in found if not each.is_accepted)], bool(found)
 
     def _missing_files(self) -> Iterator[Problem]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from haop.application import data_mounts, images, stopping
-from haop.application.declared import PROJECT, Site
+from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.docker import other_project
@@ -28,15 +28,15 @@ from haop.state.record import converted
 _ANSWER_SECONDS = 20.0
 
 
-def renew(project: Project, paired: Pairing, docker: Containers) -> ServicesReport | None:
+def update_report(project: Project, paired: Pairing, docker: Containers) -> ServicesReport | None:
     """Observe the application, and record any change. Returns the report; None without an application."""
     if not (override := override_of(project)):
         return None
-    before = running_services.own(project.records, paired.term) or ServicesReport(term=paired.term)
+    before = running_services.read_own(project.records, paired.term) or ServicesReport(term=paired.term)
     report = before
     if paired.stage is Stage.SOURCE and not stopping.stopped_services(project):  # a hand-over needs what ran
         report = replace(
-            before, services=observe(docker, override, synced_mounts.active(project), before.services or ())
+            before, services=observe(docker, override, synced_mounts.read_if_enabled(project), before.services or ())
         )
     elif paired.stage is Stage.FOLLOWER:
         report = replace(before, stale=services_of(ServiceImages(project, docker).at_risk()))
@@ -46,7 +46,7 @@ def renew(project: Project, paired: Pairing, docker: Containers) -> ServicesRepo
     return report
 
 
-def ask_source(project: Project) -> None:
+def fetch_source_report(project: Project) -> None:
     """Fetch and store the source's current report of its services, for a command on the follower.
 
     A deployment may be only a second old.
@@ -54,7 +54,7 @@ def ask_source(project: Project) -> None:
     if (link := link_of(project.spec)) and override_of(project):
         with suppress(HaopError, OSError, ValueError):  # the last report holds; a silent source has its finding
             answer = channel.ask(project.records, link.peer, {"ask": "services"}, _ANSWER_SECONDS)
-            running_services.receive(project.records, converted(answer, ServicesReport))
+            running_services.store_source(project.records, converted(answer, ServicesReport))
 
 
 def observe(
@@ -64,7 +64,7 @@ def observe(
 
     A service without a container stays known: the machine may be lost during a deployment.
     """
-    site, known = Site.of(override.project), {each.name: each for each in earlier}
+    site, known = ComposeLocation.of(override.project), {each.name: each for each in earlier}
     containers = {}
     for container in sorted(
         data_mounts.containers_of(docker, site),
@@ -85,7 +85,7 @@ def observe(
 
 
 def _service_of_container(
-    docker: Containers, site: Site, container: Mapping[str, Any], known: RunningService | None
+    docker: Containers, site: ComposeLocation, container: Mapping[str, Any], known: RunningService | None
 ) -> RunningService | None:
     service = container["Labels"][data_mounts.SERVICE]
     name = other_project.image_name(docker.client, container)
@@ -96,14 +96,14 @@ def _service_of_container(
         return known if has_run and (not idle or idle.image.id == container["ImageID"]) else idle
     if known and has_run and known.image.published:  # else a push may yet give it a digest
         return known
-    if image := images.find(docker, container["ImageID"]):
+    if image := images.first_local_image(docker, container["ImageID"]):
         return RunningService(name=service, image=replace(image, name=name))
     # With the containerd store, a build drops the image of a container that still runs.
     return known if has_run else _idle_service(docker, site, service, name)
 
 
-def _idle_service(docker: Containers, site: Site, service: str, name: str) -> RunningService | None:
-    image = images.find(docker, site.named(name))
+def _idle_service(docker: Containers, site: ComposeLocation, service: str, name: str) -> RunningService | None:
+    image = images.first_local_image(docker, site.named(name))
     return RunningService(name=service, image=replace(image, name=name), has_run=False) if image else None
 
 

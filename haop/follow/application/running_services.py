@@ -7,7 +7,7 @@ from haop.follow.records import OWN_SERVICES, SOURCE_SERVICES, SOURCE_SERVICES_L
 from haop.model.application_report import ServicesReport
 
 
-def own(records: Path, term: int) -> ServicesReport | None:
+def read_own(records: Path, term: int) -> ServicesReport | None:
     """Return this machine's report; None if its guard has written none in this term."""
     found = OWN_SERVICES.read_if_intact(records)
     return found if found and found.term == term else None
@@ -17,16 +17,16 @@ def write_own(records: Path, report: ServicesReport) -> None:
     OWN_SERVICES.write(records, report)
 
 
-def of_source(records: Path) -> ServicesReport | None:
+def read_source(records: Path) -> ServicesReport | None:
     """Return the last report of the source; None if it has sent none."""
     return SOURCE_SERVICES.read_if_intact(records)
 
 
-def receive(records: Path, report: ServicesReport) -> None:
+def store_source(records: Path, report: ServicesReport) -> None:
     """Store a report of the source, unless a newer one has arrived: both the link and commands ask for it."""
     with SOURCE_SERVICES_LOCK.path(records).open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        known = of_source(records)
+        known = read_source(records)
         if report.services is not None and not (known and known.term == report.term and known.at >= report.at):
             SOURCE_SERVICES.write(records, report)
 

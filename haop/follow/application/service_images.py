@@ -10,7 +10,7 @@ from functools import cached_property
 from typing import Any
 
 from haop.application import images, without_override
-from haop.application.declared import Site
+from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.errors import HaopError
@@ -66,7 +66,7 @@ class ServiceImages:
         if among is None:
             as_on_source = self._by_name((each.image.name, each) for each in self._reported())
             among = {each.name: each for each in (*as_on_source, *self.to_start())}.values()
-        return [each for each in among if not images.is_same(self._docker, each.name, each.image)]
+        return [each for each in among if not images.has_same_image(self._docker, each.name, each.image)]
 
     def at_risk(self) -> list[SourceImage]:
         """Return the stale images, except images that only lack their name here, as after a rename of the folder."""
@@ -90,7 +90,7 @@ class ServiceImages:
         return failures
 
     def _reported(self) -> tuple[RunningService, ...]:
-        report = running_services.of_source(self._project.records)
+        report = running_services.read_source(self._project.records)
         return report.services or () if report and self._override else ()
 
     @cached_property
@@ -109,7 +109,7 @@ class ServiceImages:
         needed: dict[str, SourceImage] = {}
         for pattern, service in named:
             assert self._override
-            site = Site.of(self._override.project)
+            site = ComposeLocation.of(self._override.project)
             name, image = site.named(pattern), replace(service.image, name=site.named(service.image.name))
             name = name.removesuffix(":latest")
             others = needed[name].services if name in needed else ()
@@ -128,20 +128,22 @@ def findings(stale: list[SourceImage], paired: Pairing, *, copies_files: bool) -
     """
     if stale and copies_files:
         yield Finding(
-            code=STALE, severity=Severity.WARNING, message=summary(stale, paired), hint=way_out(stale, paired)
+            code=STALE, severity=Severity.WARNING, message=stale_message(stale, paired), hint=stale_hint(stale, paired)
         )
     elif stale:
         yield Finding(
-            code=STALE, severity=Severity.INFO, message=f"{summary(stale, paired)}; {way_out(stale, paired)} --files"
+            code=STALE,
+            severity=Severity.INFO,
+            message=f"{stale_message(stale, paired)}; {stale_hint(stale, paired)} --files",
         )
 
 
-def summary(stale: Iterable[SourceImage], paired: Pairing) -> str:
+def stale_message(stale: Iterable[SourceImage], paired: Pairing) -> str:
     """Return the message that names the services whose image the follower lacks."""
     return f"this follower lacks the image that {paired.peer} runs for {', '.join(services_of(stale))}"
 
 
-def way_out(stale: Iterable[SourceImage], paired: Pairing) -> str:
+def stale_hint(stale: Iterable[SourceImage], paired: Pairing) -> str:
     """Return the hint that says how the follower gets these images."""
     renew = f"on the follower: {follow_command(paired)}"
     for each in stale:

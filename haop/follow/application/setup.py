@@ -7,7 +7,7 @@ from pathlib import Path
 
 from haop.application import compose_project, data_mounts, mount_names, override_file
 from haop.application.adoption_record import AdoptionRecord
-from haop.application.declared import PROJECT, Site
+from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override_record import override_of
 from haop.cluster import Cluster
 from haop.docker import helpers
@@ -21,7 +21,7 @@ from haop.file_sync.survey import Survey
 from haop.follow import image_transfer
 from haop.follow.application import copied_folder, reporting
 from haop.follow.application.copied_folder import CopiedFolder
-from haop.follow.application.service_images import ServiceImages, summary, way_out
+from haop.follow.application.service_images import ServiceImages, stale_hint, stale_message
 from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
@@ -42,7 +42,7 @@ class SyncOptions:
     ask: Callable[[str], bool]  # if neither a flag nor an earlier choice decides
 
 
-def wanted(options: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
+def survey_to_sync(options: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
     """Return the survey of the source's application if its files are to be synced, or else None.
 
     A new follower has the `link` of its source.
@@ -76,7 +76,7 @@ def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster
     """
     assert original.override
     folder = str(root.parent)
-    site = Site(
+    site = ComposeLocation(
         folder,
         found.project.replace(PROJECT, compose_project.name_for_folder(folder) or original.override.project.name),
     )
@@ -90,12 +90,12 @@ def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster
     data = (
         site.locate(each.volume or each.source) for each in found.of_database if each.target == original.taken.mount
     )
-    return copied_folder.expected(original, root, site.project, next(data, None), found.database_image)
+    return copied_folder.predict(original, root, site.project, next(data, None), found.database_image)
 
 
 def with_node_mounts(text: str, found: Survey, copied: CopiedFolder) -> str:
     """Return a `haop.toml` whose nodes mount this machine's volumes and folders, which a service may share."""
-    there, here = Site.of(copied.original.project), Site.of(copied.lines.project)
+    there, here = ComposeLocation.of(copied.original.project), ComposeLocation.of(copied.lines.project)
     successors = {there.locate(each.volume or each.source): here.locate(each.source) for each in found.of_database}
     entries = []
     for entry in toml_text.parse(text).get("compose", {}).get("volumes", ()):
@@ -104,7 +104,7 @@ def with_node_mounts(text: str, found: Survey, copied: CopiedFolder) -> str:
     return toml_text.with_key(text, "compose", "volumes", entries) if entries else text
 
 
-def examine(
+def plan_file_sync(
     remote: Remote,
     offer: Offer,
     root: Path,
@@ -130,7 +130,7 @@ def examine(
             answer = remote.ask({"ask": "measure", "names": names, "exclude": exclude}, report)
         return {name: converted(answer[name], Size) for name in names}
 
-    sync_plan = plan.make(
+    sync_plan = plan.plan_sync(
         found,
         override,
         survey.limits(root, spec, adoption),
@@ -164,7 +164,7 @@ def first_sync(cluster: Cluster, sync_plan: SyncPlan, progress: Progress) -> Non
         raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
     if not override_file.is_written(adoption.override):  # a checkout may have removed it on the source
         override_file.write(adoption.override)
-    plan.verify(sync_plan, adoption.override, survey.limits(project.root, project.spec, adoption))
+    plan.verify_mounts(sync_plan, adoption.override, survey.limits(project.root, project.spec, adoption))
 
 
 def renew_images(project: Project, operator: Operator, sync_plan: SyncPlan | None = None) -> None:
@@ -172,12 +172,12 @@ def renew_images(project: Project, operator: Operator, sync_plan: SyncPlan | Non
     paired, override = pairing.read(project.records), override_of(project)
     if not (paired and override):
         return
-    reporting.ask_source(project)
+    reporting.fetch_source_report(project)
     present = ServiceImages(project, Containers("", None))
     for image, why in present.renew(present.stale(), paired.url, operator).items():
-        operator.warn(f"{summary([image], paired)}: {why}", way_out([image], paired))
+        operator.warn(f"{stale_message([image], paired)}: {why}", stale_hint([image], paired))
     settled = {each.name for each in present.to_start()}
     if sync_plan and paired.url:
         for each in sync_plan.survey.images:
-            if Site.of(override.project).named(each.name).removesuffix(":latest") not in settled:
+            if ComposeLocation.of(override.project).named(each.name).removesuffix(":latest") not in settled:
                 image_transfer.provide_for_idle_service(Remote.parse(paired.url), each, override.project, operator)

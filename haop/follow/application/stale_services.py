@@ -3,7 +3,7 @@
 from collections.abc import Container, Iterator, Mapping, Sequence
 
 from haop.application import data_mounts, images
-from haop.application.declared import Site
+from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
 from haop.docker import other_project
 from haop.docker.containers import Containers
@@ -16,7 +16,7 @@ from haop.state.core import pairing
 from haop.state.core.pairing import Pairing
 
 
-def unsettled(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:
+def replaceable_images(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:
     """Return the images that a promotion may still replace.
 
     A repeated promotion must not undo a later deployment on this machine.
@@ -24,7 +24,9 @@ def unsettled(project: Project, needed: Sequence[SourceImage]) -> list[SourceIma
     if not (earlier := _read(project)):
         return [*needed]
     docker, wrong = Containers("", None), {(each.image, each.fingerprint) for each in earlier.services.values()}
-    present = {each.name: found.fingerprint for each in needed if (found := images.find(docker, each.name))}
+    present = {
+        each.name: found.fingerprint for each in needed if (found := images.first_local_image(docker, each.name))
+    }
     return [each for each in needed if (each.name, present.get(each.name)) in wrong]
 
 
@@ -91,9 +93,11 @@ def _fingerprint(project: Project, docker: Containers, service: str, name: str) 
     """Return the fingerprint of the image that a service runs, or else of the image with which it would start."""
     override = override_of(project)
     containers = (
-        filter(other_project.runs, data_mounts.containers_of(docker, Site.of(override.project))) if override else ()
+        filter(other_project.runs, data_mounts.containers_of(docker, ComposeLocation.of(override.project)))
+        if override
+        else ()
     )
-    image = images.find(
+    image = images.first_local_image(
         docker, *(each["ImageID"] for each in containers if each["Labels"][data_mounts.SERVICE] == service), name
     )
     return image.fingerprint if image else None

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property
 
-from haop.application.services import Services
+from haop.application.services import ApplicationServices
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
@@ -22,7 +22,7 @@ class Application:
     """The services that ran on the other machine, and the source's images for them."""
 
     def __init__(self, project: Project, ran: Sequence[str]) -> None:
-        self._project, self.services = project, Services(project, ran)
+        self._project, self.services = project, ApplicationServices(project, ran)
 
     @cached_property
     def _images(self) -> ServiceImages:
@@ -38,7 +38,9 @@ class Application:
     def record_stale(self) -> None:
         """Record the services with a stale image, after a promotion that does not start the application."""
         with tolerated("the application's images were not examined", HaopError, OSError):
-            stale_services.record(self._project, stale_services.unsettled(self._project, self._images.to_start()), ())
+            stale_services.record(
+                self._project, stale_services.replaceable_images(self._project, self._images.to_start()), ()
+            )
 
     def create(self, progress: Progress) -> None:
         """Create the application's containers without starting them."""
@@ -55,10 +57,10 @@ class Application:
         """Get the source's images after the promotion if possible, and record each stale service after the block."""
         needed, rebuilt = [], []
         with tolerated("the application's images were not renewed", HaopError, OSError):
-            needed = stale_services.unsettled(self._project, self._images.to_start())
+            needed = stale_services.replaceable_images(self._project, self._images.to_start())
             for image, why in self._images.renew(self._images.stale(needed), url, progress).items():
                 _LOG.warning("the image that the source ran for %s is not here: %s", ", ".join(image.services), why)
-                if image.builder and synced_mounts.active(
+                if image.builder and synced_mounts.read_if_enabled(
                     self._project
                 ):  # the copied files are newer than the old image
                     with tolerated(f"{image.builder} was not built"), progress.step(f"build {image.builder}"):

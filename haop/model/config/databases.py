@@ -29,7 +29,7 @@ def password_key(role: str) -> str:
     return f"ROLE_{re.sub('[.-]', '_', role).upper()}_PASSWORD"
 
 
-def extensions_from(table: Table) -> tuple[str, ...]:
+def parse_extensions(table: Table) -> tuple[str, ...]:
     """Parse and validate the key `extensions` of a database's table."""
     names = table.texts("extensions")
     for name in names:
@@ -38,7 +38,7 @@ def extensions_from(table: Table) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def databases_from(tables: Sequence[Table], first: DatabaseSpec) -> tuple[DatabaseSpec, ...]:
+def parse_databases(tables: Sequence[Table], first: DatabaseSpec) -> tuple[DatabaseSpec, ...]:
     """Parse the `[[databases]]`; `first` is the database that `[database]` declares."""
     found = {first.name: first}
     for table in tables:
@@ -47,12 +47,12 @@ def databases_from(tables: Sequence[Table], first: DatabaseSpec) -> tuple[Databa
             raise SpecError(table.key("name"), f"the database '{name}' is declared twice; remove one of them")
         if name in {"postgres", "template0", "template1"}:
             raise SpecError(table.key("name"), f"'{name}' is reserved by PostgreSQL; choose another name")
-        found[name] = DatabaseSpec(name, table.name("owner", SQL_NAME, SQL_NAME_RULE), extensions_from(table))
+        found[name] = DatabaseSpec(name, table.name("owner", SQL_NAME, SQL_NAME_RULE), parse_extensions(table))
         _close(table, found[name].owner, first.owner)
     return tuple(found.values())[1:]
 
 
-def roles_from(tables: Sequence[Table], owners: Sequence[Table], first_owner: str) -> tuple[str, ...]:
+def parse_roles(tables: Sequence[Table], owners: Sequence[Table], first_owner: str) -> tuple[str, ...]:
     """Return the owners of the `[[databases]]` and the `[[roles]]`, each once, without the owner of `[database]`."""
     by_key: dict[str, str] = {}
     for table, key in (*((each, "owner") for each in owners), *((each, "name") for each in tables)):

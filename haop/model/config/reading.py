@@ -43,10 +43,10 @@ def read_text(path: Path) -> str:
 
     Raises the errors of `read_bytes`, and `UnicodeDecodeError` if the file is not UTF-8.
     """
-    return plain(read_bytes(path).decode())
+    return normalise_text(read_bytes(path).decode())
 
 
-def plain(text: str) -> str:
+def normalise_text(text: str) -> str:
     """Return the text without a byte order mark, and with Unix line ends."""
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 

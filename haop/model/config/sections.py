@@ -9,7 +9,7 @@ from typing import Any, Self
 
 from haop.model.config.table import SpecError, Table
 from haop.model.values import parse_duration, parse_size
-from haop.model.versions import nearest
+from haop.model.versions import nearest_version
 
 _DOCKER_SIZE = re.compile(r"\d+[kmg]b?")
 _PLATFORM = re.compile(r"\w[\w.-]*(/[\w.-]+){0,2}")
@@ -17,7 +17,7 @@ FOLDER = re.compile(r"[^~].*")
 IMAGE = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*")
 
 # The lists of [compose], each with the shape of an entry and an example.
-SURROUNDINGS = {
+CONTAINER_SETTINGS = {
     "volumes": (r"(/[^:\n]*|\w[\w.-]*):/[^:\n]+(:ro)?", "/srv/import:/import:ro"),
     "networks": (r"\w[\w.-]*", "shop_default"),
     "extra_hosts": (r"[\w.-]+[:=][\w.:\[\]-]+", "erp.example:10.0.0.7"),
@@ -88,7 +88,7 @@ class ComposeSpec:
             cpus=table.number("cpus"),
             shm_size=table.size_text("shm_size", _DOCKER_SIZE) or "256m",
             init_scripts=table.folder("init_scripts", FOLDER, "a folder relative to that of haop.toml"),
-            **{key: _entries(table, key, *rule) for key, rule in SURROUNDINGS.items()},
+            **{key: _entries(table, key, *rule) for key, rule in CONTAINER_SETTINGS.items()},
         )
         table.close()
         return spec
@@ -123,13 +123,13 @@ class ImageLayout:
     data: str
 
 
-def layout(postgres: int, *, adopted: bool = False) -> ImageLayout:
+def image_layout(postgres: int, *, adopted: bool = False) -> ImageLayout:
     """Return the mount point and the data directory in the official image of a major version.
 
     An adopted cluster keeps its data where the original service does not look for them: if that service is started
     again, two servers in one data directory would destroy it.
     """
-    if nearest(postgres).volume_above_data:
+    if nearest_version(postgres).volume_above_data:
         return ImageLayout("/var/lib/postgresql", f"/var/lib/postgresql/{postgres}/{'haop' if adopted else 'docker'}")
     return ImageLayout("/var/lib/postgresql/data", f"/var/lib/postgresql/data/{'haop' if adopted else 'pgdata'}")
 
@@ -194,7 +194,7 @@ class Compatibility:
         return {**document, **former}
 
 
-def parameters_from(table: Table) -> dict[str, str]:
+def parse_parameters(table: Table) -> dict[str, str]:
     """Parse `[postgres.parameters]` into values in PostgreSQL's notation.
 
     Raises:

@@ -81,12 +81,12 @@ class Sidecar:
         raise NotImplementedError
 
     @classmethod
-    def of_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
+    def default_for_new_cluster(cls, free_port: Callable[[int], int], endpoint: ProxySpec | None) -> Self | None:
         """Return the default sidecar that `haop init` writes to `haop.toml`; None if it adds none of this kind."""
         return None
 
     @classmethod
-    def of_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
+    def from_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
         """Build the sidecar from the parsed `[endpoint]` of a cluster over several hosts.
 
         This replaces `from_table`, because that table has a former name, too.

@@ -35,10 +35,10 @@ _RULES = {
 }
 
 
-def for_machine(machine: Machine, nodes: int) -> dict[str, str]:
+def settings_for_machine(machine: Machine, nodes: int) -> dict[str, str]:
     """Return the memory and WAL settings for each node, when `nodes` nodes share the machine.
 
-    >>> for_machine(Machine(16 * _GB, None), nodes=2)
+    >>> settings_for_machine(Machine(16 * _GB, None), nodes=2)
     {'shared_buffers': '2GB'}
     """
     settings = {}
@@ -49,7 +49,7 @@ def for_machine(machine: Machine, nodes: int) -> dict[str, str]:
     return settings
 
 
-def sizing_from(table: Table) -> Mapping[str, str]:
+def parse_sizing(table: Table) -> Mapping[str, str]:
     """Parse `[postgres.sizing]` into values in PostgreSQL's notation.
 
     Raises:

@@ -16,10 +16,10 @@ from haop.model.config.databases import (
     SQL_NAME,
     SQL_NAME_RULE,
     DatabaseSpec,
-    databases_from,
-    extensions_from,
+    parse_databases,
+    parse_extensions,
+    parse_roles,
     password_key,
-    roles_from,
 )
 from haop.model.config.deployment import COMPOSE, DEPLOYMENTS, HOSTS, Deployment
 from haop.model.config.drills import PAGES, Objectives, PagesSpec
@@ -37,19 +37,19 @@ from haop.model.config.hosts import (
     check_sidecars,
 )
 from haop.model.config.sections import (
-    SURROUNDINGS,
+    CONTAINER_SETTINGS,
     Compatibility,
     ComposeSpec,
     GuardSpec,
     ImageLayout,
     check_limits,
     check_zero_loss,
-    layout,
+    image_layout,
     notifies,
-    parameters_from,
+    parse_parameters,
 )
 from haop.model.config.sidecar import LINK, Sidecar
-from haop.model.config.sizing import sizing_from
+from haop.model.config.sizing import parse_sizing
 from haop.model.config.table import SpecError, Table
 from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: PLC0414 - exported
 from haop.model.versions import VERSIONS
@@ -270,7 +270,7 @@ class ClusterSpec:
     @property
     def layout(self) -> ImageLayout:
         """The paths in the containers of the nodes."""
-        return layout(self.postgres, adopted=bool(self.application.volumes))
+        return image_layout(self.postgres, adopted=bool(self.application.volumes))
 
     @property
     def own_sidecars(self) -> tuple[str, ...]:
@@ -341,7 +341,7 @@ class ClusterSpec:
         first = DatabaseSpec(
             database.name("name", SQL_NAME, SQL_NAME_RULE),
             database.name("owner", SQL_NAME, SQL_NAME_RULE),
-            extensions_from(database),
+            parse_extensions(database),
         )
         databases = top.tables("databases", required=False)
         spec = cls(
@@ -355,15 +355,15 @@ class ClusterSpec:
             database=first.name,
             owner=first.owner,
             extensions=first.extensions,
-            databases=databases_from(databases, first),
-            roles=roles_from(top.tables("roles", required=False), databases, first.owner),
+            databases=parse_databases(databases, first),
+            roles=parse_roles(top.tables("roles", required=False), databases, first.owner),
             require_tls=require_tls,
             nodes=nodes,
             hosts=hosts_spec,
             objectives=Objectives.from_table(top.table("objectives", required=False)),
             drill_every_seconds=drills.duration("every", 0.0),
-            parameters=parameters_from(postgres.table("parameters", required=False)),
-            sizing=sizing_from(postgres.table("sizing", required=False)),
+            parameters=parse_parameters(postgres.table("parameters", required=False)),
+            sizing=parse_sizing(postgres.table("sizing", required=False)),
             guard=GuardSpec.from_table(top.table("guard", required=False)),
             notify=notifies(top, has_keys=bool(hosts_spec)),
             compatibility=Compatibility.from_table(top.table("compatibility", required=False)),
@@ -444,7 +444,7 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
             notifies(top, has_keys=False)
         parsed = None
         if hosts_spec and table == ENDPOINT:
-            parsed = kind.of_hosts_endpoint(hosts_spec.endpoint) if hosts_spec.endpoint else None
+            parsed = kind.from_hosts_endpoint(hosts_spec.endpoint) if hosts_spec.endpoint else None
         elif runtime in kind.runtimes:
             parsed = kind.from_table(top.table(table, required=False), given=given)
         elif given and table not in {PAGES, ENDPOINT, "guard"}:
@@ -496,7 +496,7 @@ def _check_adoption(spec: ClusterSpec) -> None:
     """Check the keys that `haop adopt` sets."""
     if spec.application.stops_nodes and not spec.guard.enabled:
         raise SpecError("endpoint.stop_with_stack", "it needs the guard: set guard.enabled = true, or remove this key")
-    if spec.hosts and (key := next((key for key in SURROUNDINGS if getattr(spec.compose, key)), None)):
+    if spec.hosts and (key := next((key for key in CONTAINER_SETTINGS if getattr(spec.compose, key)), None)):
         raise SpecError(f"compose.{key}", 'only with runtime = "compose"')
     if spec.application.volumes and spec.deployment is not COMPOSE:
         raise SpecError("nodes", f'volume: only with runtime = "compose", not {spec.runtime!r}')

@@ -23,10 +23,10 @@ class SpecError(ValueError):
         self.problem = problem
 
 
-def nearest(word: str, known: Collection[str]) -> str:
+def did_you_mean(word: str, known: Collection[str]) -> str:
     """Return a "did you mean" suffix with the known word nearest to a mistyped word, or an empty string.
 
-    >>> nearest("durabilty", ["durability", "engine"])
+    >>> did_you_mean("durabilty", ["durability", "engine"])
     "; did you mean 'durability'?"
     """
     close = difflib.get_close_matches(word, known, n=1)
@@ -50,7 +50,7 @@ class Table:
         """Raise `SpecError` for the first key of the table that nothing has read."""
         for name in self.values:
             if name not in self._known:
-                raise SpecError(self.key(name), f"unknown key{nearest(name, self._known)}")
+                raise SpecError(self.key(name), f"unknown key{did_you_mean(name, self._known)}")
 
     def table(self, name: str, *, required: bool = True) -> "Table":
         """Read the key `name` as a subtable."""

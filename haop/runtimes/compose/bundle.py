@@ -74,14 +74,14 @@ def variables(project: Project) -> list[str]:
 
 def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
     """Return the files of the bundle, by folder: one for each volume, and some for the state directory."""
-    spec, stack = project.spec, {**applied.of_folder(project.stack)}
+    spec, stack = project.spec, {**applied.read_folder(project.stack)}
     stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
     names = (*(node.name for node in spec.nodes), *spec.sidecars)
-    secrets = {name: applied.of_folder(SERVICE_SECRETS.named(name).path(project)) for name in names}
+    secrets = {name: applied.read_folder(SERVICE_SECRETS.named(name).path(project)) for name in names}
     folders = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}
-    if configuration := applied.staged(project):
+    if configuration := applied.read_staged(project):
         folders[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
-        folders["home/project"] = applied.for_guard(configuration)
+        folders["home/project"] = applied.files_for_guard(configuration)
     for name in spec.application.sidecars:
         scripts = {path.removeprefix(f"{name}/"): each for path, each in stack.items() if path.startswith(f"{name}/")}
         folders[_ENDPOINT_VOLUME] = scripts | {f"{PRIVATE}/{path}": each for path, each in secrets[name].items()}

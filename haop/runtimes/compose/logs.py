@@ -113,7 +113,7 @@ def merged(
 
     shown = since
     old = (_parse(past(name), name) for name in logs)
-    for line in log.merged(old, since):
+    for line in log.merge_by_time(old, since):
         yield line
         shown = line.at
     if follow:
@@ -139,7 +139,7 @@ def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
     if name.startswith(VOTER):
         from haop.etcd import client  # noqa: PLC0415 - only clusters over hosts need it
 
-        return log.parse(map(client.as_postgres, lines), name)
+        return log.parse(map(client.to_postgres_log_line, lines), name)
     return log.parse(lines, name)
 
 
@@ -171,5 +171,5 @@ def _follow_logs(logs: Mapping[str, "Containers"], after: datetime | None) -> It
         while not lines.empty():
             name, line = lines.get()
             batch[name].append(line)
-        entries = log.merged((_parse(new, name) for name, new in batch.items()), after)
+        entries = log.merge_by_time((_parse(new, name) for name, new in batch.items()), after)
         yield from (entry for entry in entries if entry.at != after)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from haop import features
 from haop import project as projects
 from haop.errors import HaopError, OtherVersion, Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
 from haop.model.hint import Hint
 from haop.postgres.log import rejected_settings
@@ -280,7 +280,7 @@ def check_running(spec: ClusterSpec, containers: "Containers") -> None:
     Raises:
         Refused: names the node.
     """
-    wanted = PurePosixPath(layout(spec.postgres).data).parent
+    wanted = PurePosixPath(image_layout(spec.postgres).data).parent
     for node in spec.nodes:
         if not (found := containers.inspect(node.name)) or not found["State"]["Running"]:
             continue
@@ -335,8 +335,8 @@ def _check_data_version(spec: ClusterSpec, containers: "Containers", name: str, 
 
 def find_data(spec: ClusterSpec, containers: "Containers", name: str, data: PurePosixPath) -> PurePosixPath | None:
     """Return the data directory in a node's volume, in the folder of any version; None if the volume has none."""
-    mount = PurePosixPath(layout(spec.postgres).mount)
-    layouts = (layout(version, adopted=bool(spec.application.volumes)) for version in POSTGRES_VERSIONS)
+    mount = PurePosixPath(image_layout(spec.postgres).mount)
+    layouts = (image_layout(version, adopted=bool(spec.application.volumes)) for version in POSTGRES_VERSIONS)
     locations = dict.fromkeys((data, *(mount / PurePosixPath(each.data).relative_to(each.mount) for each in layouts)))
     return next(
         (location for location in locations if containers.files.size(name, location / "PG_VERSION") is not None), None

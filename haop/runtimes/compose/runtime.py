@@ -194,7 +194,7 @@ class ComposeRuntime(Runtime):
         }
         endpoints = {node.name: self.endpoint(node.name, peers=True) for node in self._spec.nodes}
         endpoints |= {LINK: LINK_ADDRESS} if self._spec.has_link else {}
-        return rendering.compose(self.stack.project, services(), endpoints, environment)
+        return rendering.compose_files(self.stack.project, services(), endpoints, environment)
 
     def begin_check(self) -> None:
         """Ask Compose for its version and configuration hashes in the background."""
@@ -641,7 +641,7 @@ def _psql_argv(
         "PGDATABASE": spec.database,
         **authentication.verification_variables(f"{_SECRETS}/ca.crt"),
         "PGAPPNAME": "haop psql",
-        "PGOPTIONS": session.options(settings),
+        "PGOPTIONS": session.libpq_options(settings),
     }
     options = [option for name, value in environment.items() for option in ("--env", f"{name}={value}")]
     keyboard = ("--interactive", "--tty", "--env", "TERM") if terminal else ("--interactive",)

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 from haop.docker import definitions, images, placeholder_containers
 from haop.docker.compose import Compose, check_version
 from haop.errors import HaopError, Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
 from haop.model.service import Service
 from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.audit import record
-from haop.project.placement import NotPlaced
+from haop.project.placement import PlacementFailed
 from haop.runtimes.base import Step
 from haop.runtimes.compose import bundle, logs, preflight, state_volume
 from haop.runtimes.compose.bundle import APPLY
@@ -161,12 +161,12 @@ class ContainerCreator:
             )
         if not project.placement.no_home and project.records == project.dot_haop:
             raise _no_state_directory_error(f"this machine and Docker do not have the same {directory.ROOT}")
-        if copy := mirror.containing(project.records):
+        if copy := mirror.for_path(project.records):
             copy.catch_up()  # the volume may be new
         state_volume.complete_refill(project)
         locks.COMMAND.follow(project)
         guard_hold.ACTING.follow(project)
-        migration.gather(project)
+        migration.move_records(project)
         applied.publish_configuration(project)
 
     def require_data_in_volumes(self, names: Iterable[str]) -> None:
@@ -175,7 +175,7 @@ class ContainerCreator:
         Raises:
             Refused: names the data.
         """
-        mount = layout(self._spec.postgres).mount
+        mount = image_layout(self._spec.postgres).mount
         for name in (name for name in names if is_node(self._spec, name)):
             links = self._containers.files.links(name, self._data / "pg_tblspc")
             if wal := self._containers.files.link(name, self._data / "pg_wal"):
@@ -335,8 +335,8 @@ class ContainerCreator:
         return node_image(self._spec) if is_node(self._spec, name) else self._spec.sidecars[name].image
 
 
-def _no_state_directory_error(reason: str) -> NotPlaced:
-    return NotPlaced(reason, Placement(no_home=reason, no_service=reason))
+def _no_state_directory_error(reason: str) -> PlacementFailed:
+    return PlacementFailed(reason, Placement(no_home=reason, no_service=reason))
 
 
 def _ignore_progress(line: str) -> None:

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from haop.model import admission
 from haop.model.admission import Admitted
 from haop.model.authentication import derived_password
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.project import Project
 from haop.runtimes.hosts.stack import FILES, PATRONI, HostStack, on_each, packed
 from haop.system.tolerance import tolerated
@@ -41,7 +41,7 @@ def wanted(project: Project, stacks: Mapping[str, HostStack], container_networks
         own.update(operator)
 
     on_each(stacks, collect)
-    return admission.merged(lists, {**sources, _operator(project): own}, project.spec.hosts, _mark(project))
+    return admission.merge_allowlists(lists, {**sources, _operator(project): own}, project.spec.hosts, _mark(project))
 
 
 def converge(project: Project, stacks: Mapping[str, HostStack], container_networks: Sequence[str] = ()) -> None:
@@ -101,7 +101,7 @@ def _reload(project: Project, stack: HostStack, node: str, lines: Sequence[str])
 
 
 def _await_lines(project: Project, stack: HostStack, node: str, lines: Sequence[str]) -> None:
-    path = PurePosixPath(layout(project.spec.postgres).data) / "pg_hba.conf"
+    path = PurePosixPath(image_layout(project.spec.postgres).data) / "pg_hba.conf"
 
     def is_written() -> bool:
         rules = stack.containers.files.read(node, path)

@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from haop.errors import Refused
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.project import CONFIG, Project
 from haop.runtimes.hosts.stack import HostStack, on_each, packed
 
@@ -53,7 +53,9 @@ def failure(project: Project, containers: "Containers", node: str) -> str | None
 
 
 def _has_data(project: Project, containers: "Containers", node: str) -> bool:
-    return containers.files.size(node, PurePosixPath(layout(project.spec.postgres).data) / "PG_VERSION") is not None
+    return (
+        containers.files.size(node, PurePosixPath(image_layout(project.spec.postgres).data) / "PG_VERSION") is not None
+    )
 
 
 def _upload(folder: Path, containers: "Containers", node: str) -> None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from haop.errors import CommandFailed, ConnectionFailed, Degraded, HaopError, HostUnreachable, Refused
 from haop.model import admission
 from haop.model.config.hosts import ALL_ADDRESSES, PROXY, TUNNEL, VOTER, WATCHER, ports_on
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.docker_resource import DockerResource
 from haop.model.service import Endpoint, Exit, Job, LastExit, LogLine, Problem, Service, ServiceState, State
@@ -49,11 +49,11 @@ class HostsRuntime(Runtime):
         self._stacks = {host.name: HostStack(project, identity, host) for host in self._hosts.machines}
         self._found: dict[str, HostStack] = {}  # the host of each orphan, by the name from `name_of`
         self.orphan_finder = OrphanFinder(project, identity, self._stacks)
-        self._guests = HostAdoptedEndpoints(project, self._stacks)
+        self._adopted_endpoints = HostAdoptedEndpoints(project, self._stacks)
 
     @property
     def adopted_endpoints(self) -> HostAdoptedEndpoints:
-        return self._guests
+        return self._adopted_endpoints
 
     @property
     def tls(self) -> bool:
@@ -78,7 +78,7 @@ class HostsRuntime(Runtime):
         """Return a Compose file for each host, and the folders that images are built from."""
         from haop.project import rendering  # noqa: PLC0415 - takes 20 ms, only needed to write files
 
-        return rendering.hosts(self._spec, self._by_host(services()))
+        return rendering.host_files(self._spec, self._by_host(services()))
 
     def provide(self, services: Mapping[str, Service]) -> None:
         """Do nothing: `create` writes the services' secrets, once the containers exist."""
@@ -263,7 +263,7 @@ class HostsRuntime(Runtime):
             service,
             arguments,
             report,
-            data=PurePosixPath(layout(self._spec.postgres).data),
+            data=PurePosixPath(image_layout(self._spec.postgres).data),
             node=node,
             folders={**folders, **secrets},
             platform=self._spec.compose.platform,
@@ -346,7 +346,7 @@ class HostsRuntime(Runtime):
 
         `haop down` removes the containers and keeps the volumes: a container that never ran may have data.
         """
-        version = PurePosixPath(layout(self._spec.postgres).data) / "PG_VERSION"
+        version = PurePosixPath(image_layout(self._spec.postgres).data) / "PG_VERSION"
         return name in self._nodes_of(stack) and stack.containers.files.size(name, version) is not None
 
     def start(self, service: Service) -> None:

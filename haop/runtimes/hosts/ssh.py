@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 from haop.errors import CommandFailed, HaopError, HostUnreachable, Refused
 from haop.model.config.hosts import HostSpec, is_address
 from haop.model.service import Endpoint
-from haop.system.programs import attached, run
+from haop.system.programs import run, supervised
 from haop.system.ssh_command import Destination, environment
 
 _SECONDS = 10.0
@@ -90,7 +90,7 @@ def reverse_tunnel(host: HostSpec, server: Endpoint) -> Iterator[None]:
     forward = f"127.0.0.1:{server.port}:{server.host}:{server.port}"
     script = "echo ready; while sleep 60; do echo; done"
     argv = _destination(host).command(script, options=_FORWARDING, flags=("-R", forward))
-    with attached(argv, environment=environment(), ready="ready"):
+    with supervised(argv, environment=environment(), ready="ready"):
         yield
 
 
@@ -161,7 +161,8 @@ def _forward(host: HostSpec, base_path: Path, sockets: str) -> None:
             lines = log.read_text(encoding="utf-8", errors="replace").strip().splitlines()
         reason = lines[-1] if lines else error.message
         raise HostUnreachable(
-            f"{host.name} does not answer: {reason}", hint=f"try it: {_destination(host).to_type('docker version')}"
+            f"{host.name} does not answer: {reason}",
+            hint=f"try it: {_destination(host).command_for_hint('docker version')}",
         ) from error
 
 

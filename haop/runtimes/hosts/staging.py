@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator, Sequence
 from pathlib import PurePosixPath
 
 from haop.errors import CommandFailed, HaopError
-from haop.model.config.sections import layout
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Service
 from haop.runtimes.base import RESTORED
@@ -33,7 +33,7 @@ def run(
     """
     from haop.docker import compose, helpers, images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
-    (target, node), paths, image = to, layout(spec.postgres), str(service.image)
+    (target, node), paths, image = to, image_layout(spec.postgres), str(service.image)
     data, (data_volume, secrets) = (
         PurePosixPath(paths.data),
         (f"haop-{use}-{spec.name}" for use in ("restore", "restore-files")),

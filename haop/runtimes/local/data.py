@@ -102,13 +102,13 @@ class LocalFolders:
 
     def read(self, name: str, path: PurePath) -> bytes | None:
         """Return a file of the data directory; None if it does not exist."""
-        return files.whole(self.read_chunks(name, path, 0), path) if self.has_file(name, path) else None
+        return files.join_limited(self.read_chunks(name, path, 0), path) if self.has_file(name, path) else None
 
     def read_chunks(self, name: str, path: PurePath, offset: int) -> Generator[bytes, None, None]:
         """Yield the chunks of a file from an offset on; nothing if it does not exist."""
         with suppress(FileNotFoundError):
             with self._as_server_user():
-                descriptor = private_files.regular(self.data(name) / path)
+                descriptor = private_files.open_regular(self.data(name) / path)
             with os.fdopen(descriptor, "rb") as file:
                 file.seek(offset)
                 while chunk := file.read(_CHUNK):
@@ -142,7 +142,7 @@ class LocalFolders:
         with self._as_server_user():
             state_file.make_folder(service_folder, mode=0o700)  # it may be a link to another disk
             for folder in (self.cluster, service_folder / "secrets", *([service_folder / "files"] if files else [])):
-                private_files.folder(folder)
+                private_files.ensure_folder(folder)
             for path, text in service.secrets.items():
                 private_files.write(service_folder / "secrets" / path, text)
             for name, text in files.items():  # the servers' user may not be able to read them where they are
@@ -171,7 +171,7 @@ class LocalFolders:
     def log_to_append(self, name: str) -> Iterator[int]:
         """Open a node's log for appending, and yield the descriptor."""
         with self._as_server_user():
-            descriptor = private_files.opened(self.root, name, LOG, os.O_RDWR | os.O_APPEND | os.O_CREAT)
+            descriptor = private_files.open_nofollow(self.root, name, LOG, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
             os.set_blocking(descriptor, True)
             logs.end_last_line(descriptor)
@@ -238,10 +238,12 @@ class LocalFolders:
     def seal(self, name: str) -> None:
         """Make PostgreSQL refuse to start on the data. If that fails, the marker remains and haop enforces it."""
         try:
-            with self._as_server_user(), files.opened(self.data(name)) as folder:
+            with self._as_server_user(), files.open_folder(self.data(name)) as folder:
                 if os.fstat(folder).st_uid == self.run_as.uid:
-                    files.ensure(folder, fence_marker.CONF, fence_marker.line(name))
-                    files.ensure(folder, fence_marker.NOTE, fence_marker.note(name, self.sibling(name, "fence").name))
+                    files.append_if_missing(folder, fence_marker.CONF, fence_marker.line(name))
+                    files.append_if_missing(
+                        folder, fence_marker.NOTE, fence_marker.note(name, self.sibling(name, "fence").name)
+                    )
         except FileNotFoundError:
             return
         except (OSError, HaopError) as error:

@@ -27,10 +27,10 @@ def merged(
     """Yield the log entries of these nodes by time; with `follow`, check for new ones five times a second."""
     with ExitStack() as stack:
         logs = [stack.enter_context(_Reader(root, name, owner, follow=follow)) for name in names]
-        yield from log.merged((each.past(since) for each in logs), since)
+        yield from log.merge_by_time((each.past(since) for each in logs), since)
         while follow:
             time.sleep(_POLL_SECONDS)
-            yield from log.merged((each.new() for each in logs), since)
+            yield from log.merge_by_time((each.new() for each in logs), since)
 
 
 def newest_first(root: Path, name: str, owner: RunAs) -> Iterator[LogLine]:
@@ -66,7 +66,7 @@ def _opened(root: Path, name: str, owner: RunAs, stack: ExitStack) -> list[IO[by
         for number in sorted({0, 1, *rotated, *(each + 1 for each in rotated)}):
             with suppress(FileNotFoundError):
                 path = f"log.{number}" if number else "log"
-                file = stack.enter_context(os.fdopen(private_files.opened(root, name, path), "rb"))
+                file = stack.enter_context(os.fdopen(private_files.open_nofollow(root, name, path), "rb"))
                 found.setdefault(os.fstat(file.fileno()).st_ino, file)
     return [*found.values()]
 
@@ -92,7 +92,7 @@ class _Reader:
         with ExitStack() as stack:
             files = []
             for file in _opened(self._root, self._name, self._owner, stack):
-                begin = None if since is None else log_files.start(file, log.older_than(since))
+                begin = None if since is None else log_files.offset_after_older(file, log.older_than(since))
                 file.seek(begin or 0)
                 files.append(file)
                 if begin is not None:
@@ -108,7 +108,7 @@ class _Reader:
     def _appended(self) -> Iterator[bytes]:
         with suppress(FileNotFoundError):
             with self._owner.files():
-                current = os.fdopen(private_files.opened(self._root, self._name, "log"), "rb")
+                current = os.fdopen(private_files.open_nofollow(self._root, self._name, "log"), "rb")
             if self._file is None or not os.path.sameopenfile(current.fileno(), self._file.fileno()):
                 previous, self._file = self._file, current
                 if previous:

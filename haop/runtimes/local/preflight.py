@@ -55,7 +55,7 @@ def check_data(data: Path, major: int, cluster: Path) -> None:
                 hint=f"set postgres = {found} in haop.toml again{upgrade_hint(found, major)}",
             )
         ours = private_files.first_line(cluster / "system_identifier")
-        with os.fdopen(private_files.regular(data / "global" / "pg_control"), "rb") as file:
+        with os.fdopen(private_files.open_regular(data / "global" / "pg_control"), "rb") as file:
             system = int.from_bytes(file.read(8), sys.byteorder)
         if str(system) != ours:
             raise Refused(
@@ -76,7 +76,7 @@ def check_port(node: NodeSpec) -> None:
 def check_port_unchanged(node: NodeSpec, data: Path) -> None:
     """Refuse to change the port of a running node, from the fourth line of its lock file (miscadmin.h)."""
     with suppress(FileNotFoundError, ValueError):
-        with os.fdopen(private_files.regular(data / "postmaster.pid"), encoding="utf-8") as file:
+        with os.fdopen(private_files.open_regular(data / "postmaster.pid"), encoding="utf-8") as file:
             _, _, _, port, _, address, *_ = file.read(4096).splitlines()
         if address and port != str(node.port):  # a server that only recovers, before a rewind, listens nowhere
             raise Refused(

@@ -24,7 +24,7 @@ from haop.model.service import ENDED, Exit
 from haop.runtimes import work
 from haop.system import pidfd, pids, private_files, state_file
 from haop.system.clock import SYSTEM_CLOCK, Clock
-from haop.system.pids import HAS_PROC, alive, identity, paused
+from haop.system.pids import HAS_PROC, identity, is_alive, is_paused
 from haop.system.privileges import RunAs
 from haop.system.waiting import wait_until
 
@@ -49,7 +49,7 @@ def recorded(record: Path, owner: RunAs) -> psutil.Process | None:
     with suppress(OSError, ValueError, KeyError, psutil.Error):
         noted = json.loads(record.read_text(encoding="utf-8"))
         process = psutil.Process(noted["pid"])
-        if identity(noted["pid"]) == noted["identity"] and process.uids().real == owner.uid and alive(process):
+        if identity(noted["pid"]) == noted["identity"] and process.uids().real == owner.uid and is_alive(process):
             return process
     return None
 
@@ -62,7 +62,7 @@ def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
         process = psutil.Process(_lock_file_pid(data, owner))
         with owner.files():
             works = works_in(process.pid, data)
-        if works and process.uids().real == owner.uid and alive(process):
+        if works and process.uids().real == owner.uid and is_alive(process):
             return process
     return None
 
@@ -102,7 +102,7 @@ def all_paused(process: psutil.Process) -> bool:
     """
     still = {psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE, psutil.STATUS_DISK_SLEEP}
     with suppress(psutil.NoSuchProcess):
-        return paused(process) and all(child.status() in still for child in process.children())
+        return is_paused(process) and all(child.status() in still for child in process.children())
     return False
 
 
@@ -131,7 +131,7 @@ def freeze(process: psutil.Process, name: str) -> None:
         with suppress(psutil.NoSuchProcess):
             child.suspend()
     wait_until(
-        lambda: paused(process) or not alive(process),
+        lambda: is_paused(process) or not is_alive(process),
         deadline=10,
         pause=0.001,
         waiting_for=f"{name} to pause",
@@ -167,7 +167,7 @@ def await_exit(processes: Iterable[psutil.Process], seconds: float = 10.0) -> No
     """
     end = time.monotonic() + seconds
     waiting = list(processes)
-    while waiting := [process for process in waiting if alive(process)]:
+    while waiting := [process for process in waiting if is_alive(process)]:
         if time.monotonic() > end:
             hint = "check the disks: a disk or network file system may hang"
             raise HaopError(f"process {waiting[0].pid} does not exit", hint=hint)
@@ -260,7 +260,7 @@ def _kill_server(pid: int, folder: tuple[int, int] | None, user: int) -> bool:
     """Kill a process if it is a server; returns whether it was. Avoids psutil, which takes 3 ms per process."""
     handle = None
     try:
-        handle = pidfd.of(pid) if pidfd.AVAILABLE else None
+        handle = pidfd.open_process(pid) if pidfd.AVAILABLE else None
         if _name(pid) != SERVER or not _works_in(pid, folder):  # checked again: another process may have this ID now
             return False
         if (owner := _user(pid)) != user:
@@ -401,7 +401,7 @@ class _KernelWatcher:
 
     def add(self, name: str, process: psutil.Process) -> bool:
         try:
-            descriptor = pidfd.of(process.pid)
+            descriptor = pidfd.open_process(process.pid)
         except ProcessLookupError:
             return False
         if not process.is_running():  # another process has its ID now
@@ -436,7 +436,7 @@ class _PollingWatcher:
     def wait(self, seconds: float) -> Sequence[str]:
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            if exited := [each for each in self._processes if not pids.alive(each[1])]:
+            if exited := [each for each in self._processes if not pids.is_alive(each[1])]:
                 self._processes = [each for each in self._processes if each not in exited]
                 return [name for name, _ in exited]
             time.sleep(_POLL_SECONDS)

@@ -132,7 +132,7 @@ class LocalRuntime(Runtime):
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Apply `stack/`. Create the folders and, if the servers' user needs it, a copy of PostgreSQL's package."""
         self.provide(services)
-        applied.publish(self._applied, applied.of_folder(self._project.stack))
+        applied.publish(self._applied, applied.read_folder(self._project.stack))
         applied.publish_configuration(self._project)
         project_folder.claim(self._project)
         _ = self._bindir
@@ -142,7 +142,7 @@ class LocalRuntime(Runtime):
         return [origin for node in self._spec.nodes if (origin := self._folders.origin(node.name))]
 
     def applied_files(self) -> Mapping[str, bytes]:
-        return applied.of_folder(self._project.applied)
+        return applied.read_folder(self._project.applied)
 
     def _is_outdated(self, service: Service) -> bool:
         """Return whether a sidecar runs with an outdated environment. A node's settings are in files."""
@@ -173,7 +173,7 @@ class LocalRuntime(Runtime):
         fenced, intruder = self._folders.fenced(name), self.data.intruder(name)
         if process := self.data.process(name):
             old = processes.started_with(process, data)
-            state = State.PAUSED if pids.paused(process) else State.RUNNING
+            state = State.PAUSED if pids.is_paused(process) else State.RUNNING
             return ServiceState(state, fenced, origin=str(old.parents[3]), files_missing=old != data, intruder=intruder)
         if self._folders.has_file(name, _VERSION):
             needs_rebuild = fence_marker.needs_rebuild(self._folders.read_marker(name))
@@ -294,7 +294,7 @@ class LocalRuntime(Runtime):
             if process.name() == processes.SERVER:
                 process.send_signal(signal.SIGINT)
                 wait_until(
-                    lambda: not pids.alive(process),
+                    lambda: not pids.is_alive(process),
                     deadline=seconds,
                     pause=0.001,
                     waiting_for=f"process {process.pid} of {name} to exit",

@@ -98,7 +98,7 @@ class ProjectFolder:
     """The folder from which a cluster was first started, as opposed to copies of that folder."""
 
     path: str  # its bytes as UTF-8, because the next command may have another locale
-    stamp: str | None  # see `haop.project.identity.stamp`
+    stamp: str | None  # see `haop.project.identity.folder_inode`
 
 
 PROJECT_FOLDER = Record(

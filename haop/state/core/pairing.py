@@ -270,6 +270,6 @@ def copy_to_mirror(records: Path) -> None:
         mirror.copy_or_warn(PAIRING.path(records))
 
 
-def contact(records: Path) -> Contact | None:
+def read_contact(records: Path) -> Contact | None:
     """Return what the link knows of both machines, or None if it has written nothing that can be read."""
     return CONTACT.read_if_intact(records)

@@ -20,7 +20,7 @@ from haop.model.history import History
 from haop.model.lsn import Lsn
 from haop.model.server import Role, Sender
 from haop.model.service import Endpoint, ServiceState
-from haop.model.settings import quorum
+from haop.model.settings import synchronous_standby_names
 from haop.model.status import ClusterStatus
 from haop.postgres.replication import StandbyPosition
 from haop.project import losses
@@ -69,7 +69,7 @@ class Engine(Members):
         if node.name in silent or not node.serves or node.blocked:
             return observed.unreachable(node.name, "no answer", service=service)
         if node.data == PRIMARY:
-            names, senders = quorum(node.synchronous), Connection(self, node).senders()
+            names, senders = synchronous_standby_names(node.synchronous), Connection(self, node).senders()
             return observed.primary(
                 node.name, node.wal.length, service=service, synchronous_standby_names=names, senders=senders, **known
             )

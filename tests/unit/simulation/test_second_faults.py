@@ -10,7 +10,7 @@ from itertools import product
 import pytest
 
 from haop.engines.streaming import candidates, failover
-from haop.model.promotion import Accept
+from haop.model.promotion import AcceptedLoss
 from tests.conftest import SEED
 from tests.unit.simulation.events import recover, simulate, wait_for
 from tests.unit.simulation.world import STEP
@@ -71,7 +71,7 @@ def take_a_named_node_for_an_accepted_loss(monkeypatch):
     real = failover.Failover.__init__
 
     def init(self, members, to, policy, *rest):
-        real(self, members, to, replace(policy, accept=Accept.LOSS) if to else policy, *rest)
+        real(self, members, to, replace(policy, accept=AcceptedLoss.LOSS) if to else policy, *rest)
 
     monkeypatch.setattr(failover.Failover, "__init__", init)
 

@@ -7,14 +7,14 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.application.records import STOPPED_APPLICATION, Stopped
+from haop.application.records import STOPPED_APPLICATION, StoppedContainers
 from haop.backup.config import Archive
 from haop.features import sidecar_kinds
 from haop.follow.application.copied_folder import CopiedFolder
 from haop.follow.offer import Offer
 from haop.follow.records import REPLACED_FILE
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
-from haop.model.config.sizing import for_machine
+from haop.model.config.sizing import settings_for_machine
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.service import Endpoint
 from haop.operations import sizing
@@ -36,15 +36,15 @@ class FollowerSite:
     copy: CopiedFolder | None  # of an adopted application's folder
 
 
-def specification(text: str) -> ClusterSpec:
+def parse_spec(text: str) -> ClusterSpec:
     """Parse the text of a `haop.toml`."""
     return ClusterSpec.from_toml(toml_text.parse(text), sidecar_kinds())
 
 
-def configuration(offer: Offer, site: FollowerSite) -> str:
+def follower_config(offer: Offer, site: FollowerSite) -> str:
     """Return the follower's `haop.toml`: the source's, with this machine's name, paths, ports and sizes."""
     text = toml_text.with_table(offer.files[CONFIG], TABLE, {"port": site.source.port, "peer": str(site.source)})
-    spec = specification(text)
+    spec = parse_spec(text)
     text = toml_text.with_key(text, "cluster", "name", site.name)
     if spec.compose.init_scripts:  # they run only in a new database
         text = toml_text.with_key(text, "compose", "init_scripts", None)
@@ -58,14 +58,14 @@ def configuration(offer: Offer, site: FollowerSite) -> str:
     if isinstance(archive := spec.sidecars.get(Archive.name), Archive) and has_files(Path(archive.repository)):
         text = toml_text.with_key(text, Archive.name, "repository", f"{archive.repository.rstrip('/')}-follower")
     machine = sizing.measure(spec, site.root)
-    for key, value in (for_machine(machine, len(spec.nodes)) if machine else {}).items():
+    for key, value in (settings_for_machine(machine, len(spec.nodes)) if machine else {}).items():
         text = toml_text.with_key(text, "postgres.sizing", key, value) if key in spec.sizing else text
     return _with_free_ports(text, spec, {site.source.port} if offer.machine == platform.node() else set())
 
 
 def with_image(text: str, name: str) -> str:
     """Return a `haop.toml` whose nodes run the image `name`."""
-    if node_image(specification(text)) == name:
+    if node_image(parse_spec(text)) == name:
         return text
     return toml_text.with_key(text, "compose", "image", name)
 
@@ -77,24 +77,24 @@ def write(offer: Offer, site: FollowerSite, text: str, paired: Pairing) -> None:
     """
     root = site.root
     stopped = STOPPED_APPLICATION.read_if_intact(records_of(root))  # the containers outlast a deleted cluster
-    identity.release(root)
+    identity.forget_project_folder(root)
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
     for name in (CONFIG, ENV):
         (root / name).unlink(missing_ok=True)
     for name in (STACK, DOT_HAOP):  # copies of what haop has generated on the other machine
         shutil.rmtree(root / name, ignore_errors=True)
-    STOPPED_APPLICATION.write(root / DOT_HAOP, stopped and Stopped(policies=stopped.policies))
+    STOPPED_APPLICATION.write(root / DOT_HAOP, stopped and StoppedContainers(policies=stopped.policies))
     files = {name: text.encode(errors="surrogateescape") for name, text in offer.files.items()}
     for name, content in originals.items():
         if content != files[name]:
             REPLACED_FILE.named(name.lstrip(".")).write(root / DOT_HAOP, content)
     files[ENV] = env_file.with_values(offer.files[ENV], {"CLUSTER_ID": secrets.token_hex(8)}).encode()
     del files[CONFIG]
-    applied.restore(root, files)
+    applied.restore_missing_files(root, files)
     pairing.write(root / DOT_HAOP, paired)
     if site.copy:
-        site.copy.write(root, specification(text))
-    applied.restore(root, {CONFIG: text.encode()})
+        site.copy.write(root, parse_spec(text))
+    applied.restore_missing_files(root, {CONFIG: text.encode()})
 
 
 def has_files(folder: Path) -> bool:

@@ -44,12 +44,12 @@ _NODE_SPECIFIC = re.compile(
 )
 
 
-class Failed(HaopError):
+class VerificationFailed(HaopError):
     """A client cannot use the cluster, or gets other session settings than the old server gave it."""
 
 
 @dataclass(frozen=True, slots=True)
-class Client:
+class PsqlClient:
     """A container with psql on the application's network."""
 
     containers: Containers
@@ -58,14 +58,14 @@ class Client:
     port: int  # of the endpoint
 
     def ask(self, host: str, login: Login, statement: str) -> str:
-        """Run a statement in psql with libpq's defaults, and return the output. Raises `Failed` with psql's error."""
+        """Run a statement in psql with libpq's defaults, and return the output. Raises `VerificationFailed`."""
         variables = {"PGHOST": host, "PGPORT": str(self.port), "PGUSER": login.user, "PGDATABASE": login.database}
         variables |= {"PGPASSWORD": login.password, "PGCONNECT_TIMEOUT": "5"}
         argv = ("sh", "-c", _WITHOUT_WRAPPER + 'exec psql -XAtqw -v ON_ERROR_STOP=1 -c "$0"', statement)
         done = helpers.run_in(self.containers, self.id, argv, variables)
         if done.code:
             reason = " ".join(done.err.split()).removeprefix("psql: error: ")
-            raise Failed(f"{login.user} cannot use {host}: {shortened(one_line(reason))}")
+            raise VerificationFailed(f"{login.user} cannot use {host}: {shortened(one_line(reason))}")
         return done.out.strip()
 
 
@@ -76,10 +76,10 @@ class ClientContainer:
         self._cluster = cluster
         self._override = record.override
         self._removal = ExitStack()
-        self._client: Client | None = None
+        self._client: PsqlClient | None = None
         self._usable_until = 0.0
 
-    def get(self) -> Client:
+    def get(self) -> PsqlClient:
         """Return a running psql container; a new one after a long step, because the container ends by itself."""
         spec, containers = self._cluster.project.spec, self._cluster.runtime.containers(_ENDPOINT)
         is_recent = SYSTEM_CLOCK.monotonic() < self._usable_until
@@ -91,7 +91,7 @@ class ClientContainer:
             network, port = database_service.network(self._override), override_text.port(self._override.text)
         idle = helpers.idle(containers, node_image(spec), "adopt-client", network)
         container, address = self._removal.enter_context(idle)
-        self._client = Client(containers, container, address, port)
+        self._client = PsqlClient(containers, container, address, port)
         self._usable_until = SYSTEM_CLOCK.monotonic() + _REUSE_SECONDS
         return self._client
 
@@ -134,7 +134,7 @@ def remove_rehearsal(cluster: Cluster, record: AdoptionRecord) -> None:
             containers.remove(_ENDPOINT)
 
 
-def hold_clients(psql_client: Client) -> float:
+def hold_clients(psql_client: PsqlClient) -> float:
     """Let the endpoint, before its start, admit only this client. Returns the Unix time until which it does."""
     deadline, containers = int(SYSTEM_CLOCK.now().timestamp()) + _HOLD_SECONDS, psql_client.containers
     containers.inspect(_ENDPOINT)
@@ -147,7 +147,7 @@ def admit_clients(cluster: Cluster) -> None:
     cluster.runtime.run_script(cluster.sidecar(_ENDPOINT), "admit")
 
 
-def verify(cluster: Cluster, record: AdoptionRecord, psql_client: Client, before: Mapping[str, str | None]) -> None:
+def verify(cluster: Cluster, record: AdoptionRecord, psql_client: PsqlClient, before: Mapping[str, str | None]) -> None:
     """Connect as the application does, and compare the session's settings with those that the old server gave it.
 
     Raises:
@@ -163,7 +163,7 @@ def verify(cluster: Cluster, record: AdoptionRecord, psql_client: Client, before
     if "cron.use_background_workers" in needed and "cron.max_running_jobs" not in spec.parameters:
         needed.add("cron.max_running_jobs")  # pg_cron has a lower default with background workers
     if differences := changed_settings(before, after, needed):
-        raise Failed(f"the application would get other settings: {'; '.join(differences)}")
+        raise VerificationFailed(f"the application would get other settings: {'; '.join(differences)}")
 
 
 def settings_query(spec: ClusterSpec) -> str:
@@ -197,20 +197,20 @@ def _trial_endpoint_name(spec: ClusterSpec) -> str:
 
 
 def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], str]) -> str:
-    """Wait for the node to start, then retry `ask` for some seconds, and return its answer. Raises `Failed`."""
+    """Return the answer of `ask`, retried for some seconds after the node's start. Raises `VerificationFailed`."""
     containers, failures = cluster.runtime.containers(node), []
 
     def answer() -> tuple[str] | None:
         try:
             return (ask(),)
-        except Failed as error:
+        except VerificationFailed as error:
             failures.append(error.message)
             return None
 
     def has_started() -> bool:
         found = containers.inspect(node)
         if not found or found["RestartCount"] or not found["State"]["Running"]:
-            raise Failed(f"{node} does not start: {_last_lines(containers, containers.id(node))}")
+            raise VerificationFailed(f"{node} does not start: {_last_lines(containers, containers.id(node))}")
         with suppress(HaopError):  # it is starting; the wait reports one that never answers
             containers.execute(node, *libpq.with_only((), ("sh", "-c", _WITHOUT_WRAPPER + _AWAIT_SERVER)))
             return True
@@ -221,8 +221,10 @@ def _await_answer(cluster: Cluster, node: str, endpoint: str, ask: Callable[[], 
         return wait_until(answer, deadline=_ROUTE_SECONDS, pause=0.1, waiting_for="the endpoint")[0]
     except DeadlineExceeded as error:
         if not failures:
-            raise Failed(error.message) from None
-        raise Failed(f"{failures[-1]}; the endpoint's log has: {_last_lines(containers, endpoint)}") from None
+            raise VerificationFailed(error.message) from None
+        raise VerificationFailed(
+            f"{failures[-1]}; the endpoint's log has: {_last_lines(containers, endpoint)}"
+        ) from None
 
 
 def _last_lines(containers: Containers, container: str) -> str:

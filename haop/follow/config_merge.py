@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeAlias
 
-from haop.follow import stored
+from haop.follow import peer_files
 from haop.peer.settings import TABLE
 from haop.project import CONFIG, ENV, Edit, Project, env_file, toml_text
 from haop.state.core import pairing
@@ -17,17 +17,17 @@ _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for th
 _LOCAL_KEYS = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"), ("", "nodes")}
 
 
-def changes(project: Project) -> list[str]:
+def changed_names(project: Project) -> list[str]:
     """Return the names of the keys that the source has changed since they were last taken."""
-    return _changes(project, *(stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES)))
+    return _changes(project, *(peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES)))
 
 
-def note_agreement(project: Project) -> None:
+def advance_merge_base(project: Project) -> None:
     """Make the source's files the base of later merges, if none of their changes is pending.
 
     Once both machines have a value, it no longer counts as this one's own change.
     """
-    base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
+    base, theirs = (peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if theirs and base != theirs and not _changes(project, base, theirs):
         # A command may have stored newer files meanwhile.
         BASE_FILES.update(project, lambda present: theirs if (present or {}) == base else present)
@@ -55,12 +55,12 @@ def _base_variables(project: Project, base: Mapping[str, str], theirs: Mapping[s
     if pairing.stage_of(project.records) is not pairing.Stage.FOLLOWER:
         return base[ENV]
     own, wanted = env_file.values(project.text(ENV)), env_file.values(theirs[ENV])
-    keys = [key for key in wanted if stored.is_role_password(key) and own.get(key) != wanted[key]]
+    keys = [key for key in wanted if peer_files.is_role_password(key) and own.get(key) != wanted[key]]
     return env_file.with_values_of(base[ENV], project.text(ENV), keys)
 
 
 @dataclass(frozen=True, slots=True)
-class Pending:
+class PendingChanges:
     """The source's changes of `haop.toml` and `.env` that this machine has not applied yet."""
 
     names: list[str]
@@ -72,22 +72,22 @@ class Pending:
     def settings(self, parts: Collection[str]) -> Edit:
         """Return the edit of `haop.toml` that takes over only these parts."""
         skipped = {*self.parts} - {*parts}
-        return Edit(CONFIG, partial(merged, self.base[CONFIG], theirs=self.theirs[CONFIG], skipped=skipped))
+        return Edit(CONFIG, partial(merged_config, self.base[CONFIG], theirs=self.theirs[CONFIG], skipped=skipped))
 
     def note_applied(self, project: Project) -> None:
         """Make the source's files the base of later merges, and remember the passwords that they replace."""
-        stored.note_earlier_passwords(project.records, BASE_FILES, self.theirs)
-        stored.write(project.records, BASE_FILES, self.theirs)
+        peer_files.record_earlier_passwords(project.records, BASE_FILES, self.theirs)
+        peer_files.write(project.records, BASE_FILES, self.theirs)
 
 
-def pending(project: Project) -> Pending | None:
+def pending(project: Project) -> PendingChanges | None:
     """Return the source's changes that this machine has not applied; None if there are none."""
-    base, theirs = (stored.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
+    base, theirs = (peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if not (names := _changes(project, base, theirs)):
         return None
     parts = dict.fromkeys(filter(None, map(_part, _changed_keys(project, base, theirs))))
     variables = Edit(ENV, partial(merged_variables, _base_variables(project, base, theirs), theirs=theirs[ENV]))
-    return Pending(names, [*parts], variables, base, theirs)
+    return PendingChanges(names, [*parts], variables, base, theirs)
 
 
 def _part(key: _Key) -> str | None:
@@ -97,7 +97,7 @@ def _part(key: _Key) -> str | None:
     return table or name
 
 
-def merged(base: str, own: str, theirs: str, skipped: Collection[str] = ()) -> str:
+def merged_config(base: str, own: str, theirs: str, skipped: Collection[str] = ()) -> str:
     """Return this machine's `haop.toml` with the other machine's changes since `base`, except the `skipped` parts.
 
     Raises:
@@ -119,7 +119,7 @@ def merged_variables(base: str, own: str, theirs: str) -> str:
 
 
 def _changed_variables(*texts: str) -> list[str]:
-    base, own, theirs = map(env_file.written_values, texts)
+    base, own, theirs = map(env_file.raw_values, texts)
     return [key for key in base | theirs if key != "CLUSTER_ID" and base.get(key) == own.get(key) != theirs.get(key)]
 
 

@@ -5,18 +5,18 @@ from itertools import repeat
 from pathlib import PurePosixPath
 
 from haop.cluster import Cluster
-from haop.follow import divergence, files, follower, jobs
+from haop.follow import divergence, follower, jobs, project_files
 from haop.follow.offer import Offer
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
 from haop.project import CONFIG, Edit, config_file, data_version, toml_text
 from haop.system.progress import Progress
-from haop.system.waiting import meanwhile
+from haop.system.waiting import repeat_in_background
 
 
 def is_needed(cluster: Cluster, offer: Offer) -> bool:
     """Return whether the source has another version or another system identifier than the data here."""
-    is_other_version = cluster.project.spec.postgres != files.specification(offer.files[CONFIG]).postgres
+    is_other_version = cluster.project.spec.postgres != project_files.parse_spec(offer.files[CONFIG]).postgres
     return is_other_version or divergence.is_other_database(cluster, offer.system)
 
 
@@ -26,21 +26,21 @@ def replace_data(cluster: Cluster, offer: Offer, image: str, progress: Progress)
     The node serves reads while the clone is made.
     """
     cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
-    postgres = files.specification(offer.files[CONFIG]).postgres
+    postgres = project_files.parse_spec(offer.files[CONFIG]).postgres
     new = cluster.edited(
         Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="postgres", value=postgres)),
-        Edit(CONFIG, partial(files.with_image, name=image)),
+        Edit(CONFIG, partial(project_files.with_image, name=image)),
     )
     name, old = new.project.spec.nodes[0].name, cluster.project.spec
 
     with progress.step(f"clone the source with PostgreSQL {postgres}") as report:
 
         def show() -> None:
-            for work in follower.cloning(cluster.project):
+            for work in follower.clone_progress(cluster.project):
                 report(work.text)
 
         cloning = jobs.started(new, name, "copy.sh", "clone", {"HAOP_SLOT": FOLLOWER}, server=LINK_ADDRESS)
-        with meanwhile(show, repeat(1.0), name="progress of the clone"), cloning as job:
+        with repeat_in_background(show, repeat(1.0), name="progress of the clone"), cloning as job:
             job.until()
     paths = old.layout
     with progress.step(f"replace the data of {name}"):
@@ -48,7 +48,7 @@ def replace_data(cluster: Cluster, offer: Offer, image: str, progress: Progress)
         environment = {"HAOP_OLD_DATA": str(PurePosixPath(paths.data).relative_to(paths.mount))}
         with jobs.started(new, name, "copy.sh", "swap", environment) as job:
             job.until()
-        data_version.remember(new.project)
+        data_version.write(new.project)
         config_file.save_edits(new.project)
         cluster.runtime.containers(name).remove(name)
         if operations := cluster.engine.guard_operations:

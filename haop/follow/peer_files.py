@@ -36,7 +36,7 @@ def earlier_passwords(records: Path) -> dict[str, list[str]]:
     return EARLIER_PASSWORDS.read(records) or {}
 
 
-def note_earlier_passwords(records: Path, record: Record[dict[str, str]], files: Mapping[str, str]) -> None:
+def record_earlier_passwords(records: Path, record: Record[dict[str, str]], files: Mapping[str, str]) -> None:
     """Remember the passwords in `record` that the source's new `files` are about to replace."""
     present = env_file.values(files.get(ENV, ""))
     replaced = {

@@ -20,7 +20,7 @@ from haop.state.core.failover import OPEN_LOSSES
 from haop.system.progress import Progress
 
 
-def find(cluster: Cluster, progress: Progress) -> str:
+def replaced_node(cluster: Cluster, progress: Progress) -> str:
     """Return the node whose data directory the owner has replaced with a copy.
 
     Raises:
@@ -38,7 +38,7 @@ def find(cluster: Cluster, progress: Progress) -> str:
     return node
 
 
-def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessment, str | None]:
+def use_files(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessment, str | None]:
     """Make the node's replaced data directory the cluster's data.
 
     Returns the cluster's status, and the command that deletes the former data if another node has kept them.
@@ -70,7 +70,7 @@ def use(cluster: Cluster, node: str, progress: Progress) -> tuple[status.Assessm
     return assessment, f"docker exec {spec.name}-{others[0]}-1 rm -rf {kept}" if kept else None
 
 
-def discard(cluster: Cluster, node: str, progress: Progress) -> status.Assessment:
+def discard_files(cluster: Cluster, node: str, progress: Progress) -> status.Assessment:
     """Delete the node's replaced data directory, and start the cluster with the data of the other nodes.
 
     Raises:
