@@ -100,7 +100,7 @@ def projects(folder: Path, no_docker: None, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(priority, "raise_priority", starts_nothing)  # the first step of a guard
     monkeypatch.setattr(console, "start_following", lambda: None)  # the test runner's stream has no file descriptor
     # Only psql interprets psql's arguments.
-    monkeypatch.setattr(psql, "hand_over", lambda *_arguments, **_words: 2)
+    monkeypatch.setattr(psql, "run_in_terminal", lambda *_arguments, **_words: 2)
     # The installed binaries do not change, and inspecting them would take most of the time.
     monkeypatch.setattr(binaries, "_inspect", cache(binaries._inspect))
     monkeypatch.setattr(binaries, "has_tls", cache(binaries.has_tls))

@@ -8,8 +8,8 @@ NEWEST = """
 import sys
 from haop.docker.containers import Containers
 from haop.system.progress import NO_PROGRESS
-from haop.upgrade.images import newest
-image = newest(Containers("shop", None), sys.argv[1], NO_PROGRESS, may_pull=True)
+from haop.upgrade.images import pull_newest
+image = pull_newest(Containers("shop", None), sys.argv[1], NO_PROGRESS, may_pull=True)
 print("failed" if image.failure else "passed", image.remark)
 """
 

@@ -220,7 +220,7 @@ def test_only_a_job_may_have_ended():
 )
 def test_printed_command_starts_what_ran(project, docker, monkeypatch, *, ran, health, ending):
     docker.found["db"] = container("db", health=health)
-    monkeypatch.setattr(services, "compose_command", lambda _lines: "docker compose up")
+    monkeypatch.setattr(services.start_command, "command", lambda _lines: "docker compose up")
     monkeypatch.setattr(services.override_file, "is_written", lambda _lines: True)
     monkeypatch.setattr(services.compose_project, "service_names", lambda _project: ["db", "job", "web"])
     monkeypatch.setattr(services.compose_project, "configuration", lambda *_: {"services": {"db": {}, "web": {}}})

@@ -39,7 +39,7 @@ def test_copy_that_fails_after_the_source_has_stopped_does_not_keep_the_database
     monkeypatch.setattr(HandOver, "_require_all_mounts", Mock())
     monkeypatch.setattr(HandOver, "_catch_up", Mock())
     monkeypatch.setattr(HandOver, "_stop_writes", Mock())
-    monkeypatch.setattr(promotion, "ask", lambda *_: {"has_yielded": True})
+    monkeypatch.setattr(promotion, "ask_peer", lambda *_: {"has_yielded": True})
     monkeypatch.setattr(promotion.outage, "causes", lambda _cluster: [])
     monkeypatch.setattr(promotion, "_run", run)
     with pytest.raises(HaopError, match="not all files") as raised:

@@ -28,8 +28,8 @@ def test_attached_process_runs_while_the_context_is_open(tmp_path: Path) -> None
 
 def test_attached_process_exits_when_its_parent_is_killed(tmp_path: Path) -> None:
     code = (
-        "import sys, time; from haop.system.programs import attached\n"
-        "with attached(('sh', '-c', sys.argv[1]), environment={}, ready='ready'): print(flush=True); time.sleep(1000)"
+        "import sys, time; from haop.system.programs import supervised\n"
+        "with supervised(('sh', '-c', sys.argv[1]), environment={}, ready='ready'): print(flush=True); time.sleep(1000)"
     )
     argv = (sys.executable, "-c", code, PROGRAM.format(tmp_path))
     with subprocess.Popen(argv, stdout=subprocess.PIPE) as starter:

@@ -5,9 +5,9 @@ import sys
 
 CODE = """
 import os, sys
-from haop.system.programs import hand_over
+from haop.system.programs import run_in_terminal
 seen = []
-code = hand_over(("sh", "-c", sys.argv[1]), environment=os.environ, on_stderr=seen.append)
+code = run_in_terminal(("sh", "-c", sys.argv[1]), environment=os.environ, on_stderr=seen.append)
 sys.exit(code if b"denied" in b"".join(seen) else 99)
 """
 
