@@ -5,6 +5,7 @@ another file. Only `write` and `remove` change a file, and they leave the user's
 """
 
 import os
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +18,10 @@ from haop.errors import HaopError
 from haop.model.named_folder import folder_in
 from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 from haop.system import state_file
+
+# Formatters and linters put `---` before the override's first comment. Compose rejects a document without content.
+_EMPTY_DOCUMENT = re.compile(rb"(?m)^---[ \t]*\r?\n(?=(?:[ \t]*(?:#.*|\r)?\n)*(?:---|\Z))")
+_COMMENT = re.compile(rb"(?m)^[ \t]*#.*")
 
 
 def read(override: Override) -> str:
@@ -55,7 +60,7 @@ def remove(override: Override) -> None:
     file, backup = Path(override.file).resolve(), Path(override.copy or os.devnull)
     if not file.exists():
         return
-    text = OVERRIDE_BLOCK.sub(b"", file.read_bytes())
+    text = user_text(file)
     if not override.copy and not text.strip():
         state_file.remove(file)
     elif backup.is_file() and backup.read_bytes().rstrip(b"\n") == text.rstrip(b"\n"):
@@ -118,8 +123,13 @@ def file_with_override(folder: Path) -> Path | None:
 
 
 def user_text(file: Path) -> bytes:
-    """Return the content of a Compose file without the override."""
-    return OVERRIDE_BLOCK.sub(b"", file.read_bytes()) if file.exists() else b""
+    """Return the content of a Compose file without the override, in a form that Compose can read, or blank."""
+    text, count = OVERRIDE_BLOCK.subn(b"", file.read_bytes() if file.exists() else b"")
+    if not count:
+        return text
+    text = _EMPTY_DOCUMENT.sub(b"", text)
+    has_only_comments = text.strip() and not _COMMENT.sub(b"", text).strip()
+    return text + b"\nservices: {}\n" if has_only_comments else text
 
 
 def verified_service(override: Override, hint: str = "take your own changes out of these lines") -> Mapping[str, Any]:

@@ -76,3 +76,18 @@ def test_an_error_of_compose_has_no_value_of_the_application(planned, monkeypatc
     with pytest.raises(CommandFailed, match="Docker Compose cannot") as raised:
         compose_project.configuration(planned.project)
     assert "s3cret" not in raised.value.message + raised.value.reason
+
+
+@pytest.mark.parametrize(
+    ("before", "left"),
+    [
+        ("---\n", None),
+        ("---\r\n\r\n", None),
+        ("---\n# mine\n", "# mine\n\nservices: {}\n"),
+        ("---\nservices: {}\n---\n", "---\nservices: {}\n"),
+    ],
+)
+def test_removal_leaves_no_empty_document_of_a_formatter(tmp_path, before, left):
+    (file := tmp_path / "compose.override.yaml").write_bytes((before + rendered()).encode())
+    override_file.remove(Override(project=None, service="db", file=str(file), copy=None, text=""))
+    assert (file.read_text() if file.exists() else None) == left
