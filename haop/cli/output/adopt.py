@@ -297,6 +297,7 @@ def _undo_steps(project: Project, record: AdoptionRecord) -> Iterator[str]:
         yield "write the settings of haop.toml into postgresql.conf, because the former ones are of another version"
     if record.override:
         yield f"remove haop's lines from {Path(record.override.file).name}, start {record.override.service} as before"
+        yield "keys that you have added between haop's two markers go too; to keep them, move them out first"
     else:
         yield f"start {record.container}"
     yield _cleanup_step(project.spec, record)
