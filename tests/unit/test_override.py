@@ -88,6 +88,6 @@ def test_an_error_of_compose_has_no_value_of_the_application(planned, monkeypatc
     ],
 )
 def test_removal_leaves_no_empty_document_of_a_formatter(tmp_path, before, left):
-    (file := tmp_path / "compose.override.yaml").write_bytes((before + rendered()).encode())
+    (file := tmp_path / "compose.override.yaml").write_bytes((before + LINES).encode())
     override_file.remove(Override(project=None, service="db", file=str(file), copy=None, text=""))
     assert (file.read_text() if file.exists() else None) == left
