@@ -16,7 +16,7 @@ HEAD = """\
 
 <!-- Written by docs/records.py. Do not edit: change the declarations, then run it again. -->
 
-This page lists every file that haop keeps in `.haop/` and in a cluster's [state directory](applied.md#where-it-is).
+This page lists the files that haop keeps in `.haop/` and in a cluster's [state directory](applied.md#where-it-is).
 Do not edit these files, and delete one only if a message of haop asks for that.
 
 Only its owner can read a file that is marked *secret*. A *volatile* file is not flushed to the disk, so a power cut can
@@ -27,7 +27,8 @@ SECTIONS = {
     Location.RECORDS: (
         "## In the state directory\n\n"
         "A cluster without a state directory has these files in `.haop/`. A volume mirrors the state directory,\n"
-        "except for locks and sockets. `haop down --volumes` moves the files that it does not delete back to `.haop/`."
+        "except for locks and sockets. `haop down --volumes` and `haop adopt --undo` delete the state directory, and\n"
+        "move the records that remain back to `.haop/`."
     ),
     Location.BOTH: "## In both\n\nhaop reads the file in the state directory, and keeps a copy in `.haop/`.",
 }

@@ -4,6 +4,7 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from haop import project as projects
 from haop.cluster import Cluster
@@ -33,6 +34,7 @@ from haop.runtimes.compose import applied_volume
 from haop.runtimes.hosts import adopted_endpoints, shared_files
 from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.runtimes.hosts.stack import HostStack
+from haop.state.core.configuration import ADOPTION
 from haop.system import state_file
 
 
@@ -182,6 +184,9 @@ def complete(root: Path, files: applied.Files, name: str) -> Joined:
     if project.is_state_directory_foreign:
         applied_volume.take_over(project, node_image(project.spec))
     migration.migrate_if_needed(project)
+    if not ADOPTION.exists(project) and (adoption := _intact_adoption(project, files)):
+        ADOPTION.write(project, adoption)
+        written.append(str(ADOPTION.path(project)))
     cluster = Cluster.of(desired_configuration.read(load(root)).project)
     render.refresh(cluster)
     record(cluster.project, "join", f"wrote {render.summary(written)}" if written else "no file was missing")
@@ -222,3 +227,12 @@ def _from_hosts(project: Project) -> Joined:
     HostsRuntime(project, project.secrets().cluster_id).admit()
     record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
     return Joined(project, tuple(found[newest].files), newest)
+
+
+def _intact_adoption(project: Project, files: applied.Files) -> dict[str, Any] | None:
+    """Return the adoption's record from its copy in `.haop`, which is the newer, or from the applied files."""
+    if not (content := files.get(ADOPTION.in_project)):
+        return None
+    with suppress(ValueError):
+        return ADOPTION.read_if_intact(project.dot_haop) or ADOPTION.decode(content)
+    return None

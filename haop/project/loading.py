@@ -19,6 +19,8 @@ from haop.project.names import CONFIG, ENV
 from haop.state import directory, legacy
 from haop.state.core import pairing
 from haop.state.core.configuration import APPLIED_CONFIGURATION, PLACEMENT, Placement
+from haop.state.core.directory import CLUSTER_NAME
+from haop.state.record import Damaged
 
 
 def load(start: Path) -> Project:
@@ -176,6 +178,11 @@ def _load_desired(root: Path, *edits: Edit) -> Project:
         None,
         project.spec.name,
     }:
+        if not re.fullmatch(r"[\w.-]+", str(former)):
+            path = CLUSTER_NAME.path(project.state_directory)
+            raise Damaged(
+                f"the record {path} is damaged", hint=f"write the cluster's name into it: {project.spec.name}"
+            )
         raise former_name(str(former), project.spec.name)  # nor may a copied folder share the state directory
     if project.spec.hosts and placement.has_run(project.records):
         former = identity.read_cluster_name(project.applied)

@@ -7,6 +7,7 @@ import subprocess
 from contextlib import contextmanager
 
 from haop.model.config.spec import node_image
+from haop.state.core.configuration import ADOPTION
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
@@ -59,6 +60,15 @@ def await_put_back(haop):
     found = wait_until(lambda: (now := findings(haop)).get("files-put-back") and now, deadline=60, waiting_for="status")
     assert not [each for each in found.values() if "rebuild" in (each["hint"] or "")]
     return found
+
+
+def assert_hint_restores_the_record_of_the_adoption(haop, project):
+    record = ADOPTION.read(project)
+    ADOPTION.path(project).write_text("[1]")
+    assert "delete it, and write it again from the cluster: haop join" in haop("up").err
+    ADOPTION.path(project).unlink()
+    succeed(haop, "join")
+    assert ADOPTION.read(project) == record
 
 
 def running_nodes(stack):
@@ -263,6 +273,7 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
         assert stack.attempt("up", "--detach", "--wait", "db").returncode
         assert findings(haop)["service-replaced"]["hint"] == "write them again: haop adopt db"
         succeed(haop, "adopt", "db", "--yes")
+        assert_hint_restores_the_record_of_the_adoption(haop, stack.cluster.project)
         assert stack.sql(ROWS) == "1000"
 
         advice = findings(haop)["image-changed"]["message"].rpartition("haop ")[2]

@@ -26,8 +26,10 @@ from haop.project import (
 )
 from haop.state import directory
 from haop.state.core import pairing
+from haop.state.core.directory import CLUSTER_NAME
 from haop.state.core.move import Departure
 from haop.state.core.pairing import PEER_FILES, Pairing, Stage
+from haop.state.record import Damaged
 
 TOML = """[cluster]
 name = "{name}"
@@ -186,3 +188,12 @@ def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, fold
     migration.migrate_if_needed(project, project.root)
     shutil.rmtree(project.dot_haop)
     assert moved.departure(load(copy)) == moved.departure(load(project.root)) == departure
+
+
+def test_damaged_name_of_the_cluster_is_not_taken_for_a_former_name(started):
+    project = load(started("shop"))
+    CLUSTER_NAME.write(project, "\0\0")
+    with pytest.raises(Damaged, match="name is damaged") as raised:
+        load_folder(project.root)
+    CLUSTER_NAME.write(project, raised.value.hint.split()[-1])
+    assert load_folder(project.root).spec.name == "shop"
