@@ -244,6 +244,7 @@ def test_data_that_stayed_after_down_and_a_port_that_is_not_published_are_report
 def test_check_and_up_say_that_the_application_is_cut_off(haop, folder, caplog):
     with Stack(folder, 17, *SHOP).running() as stack:
         assert (done := stack.adopt(haop)).code == 0, done
+        assert_hint_restores_the_record_of_the_adoption(haop, stack.cluster.project)
         stack.compose("stop", "db")
         assert ((done := haop("check")).code, "addon-down" in done.out) == (3, True), done
         stack.compose("up", "--detach", "--wait")
@@ -273,7 +274,6 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
         assert stack.attempt("up", "--detach", "--wait", "db").returncode
         assert findings(haop)["service-replaced"]["hint"] == "write them again: haop adopt db"
         succeed(haop, "adopt", "db", "--yes")
-        assert_hint_restores_the_record_of_the_adoption(haop, stack.cluster.project)
         assert stack.sql(ROWS) == "1000"
 
         advice = findings(haop)["image-changed"]["message"].rpartition("haop ")[2]

@@ -98,12 +98,12 @@ def test_route_that_was_not_tried_is_named(tmp_path, capsys, monkeypatch):
 
 
 @pytest.mark.parametrize(("stage", "warnings"), [(Stage.FOLLOWER, 1), (Stage.SOURCE, 0)])
-def test_deleted_follower_says_that_its_source_keeps_wal(stage, warnings, capsys, monkeypatch):
+def test_deleted_follower_says_that_its_source_keeps_wal(stage, warnings, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(unpairing.pairing, "read", lambda _: Mock(stage=stage, term=1, peer="one"))
     monkeypatch.setattr(unpairing.channel, "ask", Mock(side_effect=ConnectionFailed("refused")))
     for name in ("_forget", "link_of"):
         monkeypatch.setattr(unpairing, name, Mock())
-    unpairing.after_deletion(Mock())
+    unpairing.after_deletion(Mock(records=tmp_path))
     assert capsys.readouterr().err.count("warning: one was not reached, and may keep WAL") == warnings
 
 
