@@ -331,9 +331,8 @@ def _dump_and_restore(
         _rehearse(cluster, record, client, progress)
         with _replacing_rehearsal(cluster, record):
             client.close()
-    if (
-        record.override
-    ):  # only to see that Compose accepts it; until the cluster has the data, the old service must work
+    # Only to see that Compose accepts it; until the cluster has the data, the old service must work.
+    if record.override:
         with defer_signals():
             override_setup.install(record.override, record.taken.volume)
             override_file.remove(record.override)

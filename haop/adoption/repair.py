@@ -105,9 +105,8 @@ def execute(repair: RepairPlan, progress: Progress) -> status.Assessment | None:
     if lost := repair.lost:
         with progress.step(f"write {root.name} again"):
             join.complete(root, lost.files, lost.cluster)
-        repair = plan(
-            root, AdoptionRecord.read(root) or lost.record, repair.files
-        )  # the cluster's own records may be newer
+        # The cluster's own records may be newer.
+        repair = plan(root, AdoptionRecord.read(root) or lost.record, repair.files)
     if successor := _incomplete_successor(root):
         with progress.step(f"write {successor.name} again"):
             restored = join.restore_over_hosts(successor).project

@@ -178,9 +178,8 @@ def started(cluster: Cluster, name: str) -> Iterator[None]:
     if not _is_created(cluster, name):
         with locks.hold_project(cluster.project, "backup"):
             if not cluster.project.is_applied:
-                migration.migrate_if_needed(
-                    cluster.project
-                )  # removes the links to the state directory on a lost machine
+                # Removes the links to the state directory on a lost machine.
+                migration.migrate_if_needed(cluster.project)
                 prepare_machine(cluster, NO_PROGRESS)
             apply(cluster, NO_PROGRESS, {name: service})
     cluster.runtime.start(service)

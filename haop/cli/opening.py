@@ -58,7 +58,7 @@ def open_cluster(
     _warn_of_broken_folder(wanted.project)
     _require_allowed(ctx, wanted.project, changing)
     cluster = Cluster.of(wanted.project)
-    own_folder = require_project_folder(cluster, _command(ctx), ctx.params)
+    project_folder = require_project_folder(cluster, _command(ctx), ctx.params)
     warn_of_copied_folder(cluster.project, _command(ctx))
     if _command(ctx) in _STEER_THE_GUARD:
         migration.migrate_if_needed(cluster.project)
@@ -69,7 +69,7 @@ def open_cluster(
     ctx.with_resource(command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing))
     only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
     if not only_looks:
-        migration.migrate_if_needed(cluster.project, own_folder)
+        migration.migrate_if_needed(cluster.project, project_folder)
     wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
     _require_allowed(ctx, wanted.project, changing)
     _announce(wanted, ends_with_status=changing == "up")

@@ -42,7 +42,7 @@ class _Locks:
         try:
             if self.holds_guard:
                 if self.project.records == self.project.dot_haop:
-                    migration.move_records(self.project)  # removes the links to the home on a lost machine
+                    migration.move_records(self.project)  # removes the links to a lost machine's state directory
                 self.opened.enter_context(guard_hold.hold_until_primary(self.project))
             else:
                 guard_hold.await_action(self.project)  # a plan made during a failover would be outdated at once

@@ -69,7 +69,7 @@ class PrimaryEndpoint(Sidecar):
 
     @classmethod
     def from_hosts_endpoint(cls, endpoint: ProxySpec) -> Self | None:
-        return cls.of(endpoint) if endpoint.guest and cls is PrimaryEndpoint else None
+        return cls.of(endpoint) if endpoint.adopted_service and cls is PrimaryEndpoint else None
 
     @classmethod
     def of(cls, settings: ProxySpec) -> Self:
@@ -77,7 +77,7 @@ class PrimaryEndpoint(Sidecar):
 
     @property
     def adopted_service(self) -> str | None:
-        return self.settings.guest
+        return self.settings.adopted_service
 
     def service(self, context: SidecarContext) -> Service:
         """Return the definition of the endpoint's service, which logs in to the nodes as the monitoring role."""

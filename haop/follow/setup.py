@@ -318,7 +318,7 @@ def _plan_lines(planned: FollowPlan, free: int | None, *, is_clone: bool) -> Ite
         for archive in archives(spec.sidecars).values():
             yield f"after haop promote, backups go to {archive.repository} on this machine"
     if site.copy:
-        yield f"add haop's lines for the service {site.copy.lines.service} to {Path(site.copy.lines.file).name}"
+        yield f"add haop's lines for the service {site.copy.override.service} to {Path(site.copy.override.file).name}"
 
 
 def _file_sync_lines(planned: FollowPlan) -> Iterator[str]:

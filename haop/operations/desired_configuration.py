@@ -90,9 +90,8 @@ def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
     facts += [*_identity_facts(opened, written), *_pairing_facts(opened, written), *_volume_facts(opened, written)]
     if has_data:
         facts += _version_facts(opened, written)
-    project = replace(
-        loading.with_edits(written, *(fact.edit for fact in facts)), edits=()
-    )  # the folder stays the user's
+    # The folder stays the user's.
+    project = replace(loading.with_edits(written, *(fact.edit for fact in facts)), edits=())
     project.secrets(exposed=True)
     overruled = tuple(_overruled(fact.message, fact.hint) for fact in facts)
     return DesiredConfiguration(project, differences.unapplied_changes(opened, project), overruled)

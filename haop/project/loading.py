@@ -174,16 +174,7 @@ def _with_etcd_configuration(project: Project) -> Project:
 
 def _load_desired(root: Path, *edits: Edit) -> Project:
     project = _read_project(root, identity.state_directory_of(root), root, *edits)
-    if project.state_directory and (former := directory.cluster_name(project.state_directory)) not in {
-        None,
-        project.spec.name,
-    }:
-        if not re.fullmatch(r"[\w.-]+", str(former)):
-            path = CLUSTER_NAME.path(project.state_directory)
-            raise Damaged(
-                f"the record {path} is damaged", hint=f"write the cluster's name into it: {project.spec.name}"
-            )
-        raise former_name(str(former), project.spec.name)  # nor may a copied folder share the state directory
+    _require_recorded_name(project)
     if project.spec.hosts and placement.has_run(project.records):
         former = identity.read_cluster_name(project.applied)
         if former and former != project.spec.name:
@@ -193,6 +184,17 @@ def _load_desired(root: Path, *edits: Edit) -> Project:
             project, placement=placement.read(legacy.folder_with(PLACEMENT.name, project.dot_haop, project.records))
         )
     return with_rebuilt_spec(project)
+
+
+def _require_recorded_name(project: Project) -> None:
+    """Refuse another name than the state directory has: the cluster was renamed, or the folder is a copy."""
+    recorded = directory.cluster_name(project.state_directory) if project.state_directory else None
+    if recorded is None or recorded == project.spec.name:
+        return
+    if not re.fullmatch(r"[\w.-]+", recorded):
+        hint = f"write the cluster's name into it: {project.spec.name}"
+        raise Damaged(f"the record {CLUSTER_NAME.path(project)} is damaged", hint=hint)
+    raise former_name(recorded, project.spec.name)
 
 
 def _read_project(root: Path, state_directory: Path | None, source: Path, *edits: Edit) -> Project:

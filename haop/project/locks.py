@@ -62,14 +62,14 @@ class ReentrantLock:
         acquisition.contexts += 1
         try:
             if acquisition.contexts == 1:
-                self.follow(project)
+                self.acquire_after_move(project)
             yield
         finally:
             acquisition.contexts -= 1
             if not acquisition.contexts:
                 self._held.pop(project.root).locks.close()
 
-    def follow(self, project: Project) -> None:
+    def acquire_after_move(self, project: Project) -> None:
         """If this process holds the lock, take it also in the folder to which the records have moved."""
         if (acquisition := self._held.get(project.root)) and (path := self.path(project)) not in acquisition.paths:
             acquisition.locks.enter_context(self._acquire(project, path, acquisition.command))

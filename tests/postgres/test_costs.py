@@ -3,8 +3,7 @@
 The limits are a little above today's counts. Raise one only if its command is worth being slower for the reason.
 
 To stay below them, a command's steps share one session on each node (`Cluster.connected`), and a feature imports inside
-its hooks what only they need. Methods of dataclasses are compiled at their first use, and compiled templates are kept
-beside the bytecode.
+its hooks what only they need. Compiled templates are kept beside the bytecode.
 """
 
 import sys

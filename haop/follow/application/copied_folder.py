@@ -25,22 +25,22 @@ class CopiedFolder:
     has_files: bool = False  # else they arrive later, and get the override then
 
     @property
-    def lines(self) -> Override:
+    def override(self) -> Override:
         """The override with this machine's paths."""
         assert self.record.override
         return self.record.override
 
     def relocated(self, text: str, networks: tuple[str, ...]) -> str:
         """Return the original's `haop.toml`, with this machine's paths and the name of its Compose project."""
-        return relocation.relocated_config(text, self.original.project, self.lines.project, networks)
+        return relocation.relocated_config(text, self.original.project, self.override.project, networks)
 
     def write(self, root: Path, spec: ClusterSpec) -> None:
         """Write the adoption's record, and the override for the cluster in `root`. Safe to repeat."""
         text = override_text.for_cluster(
-            self.lines.text, spec, database_image.image_for_override(spec, self.declared_image)
+            self.override.text, spec, database_image.image_for_override(spec, self.declared_image)
         )
         override = relocation.with_project_folder(
-            replace(self.lines, text=override_text.with_project(text, self.lines.project.name)), root
+            replace(self.override, text=override_text.with_project(text, self.override.project.name)), root
         )
         if override_file.is_written(override) or self.has_files:
             override_file.write(override)

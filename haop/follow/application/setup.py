@@ -95,7 +95,7 @@ def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster
 
 def with_node_mounts(text: str, found: Survey, copied: CopiedFolder) -> str:
     """Return a `haop.toml` whose nodes mount this machine's volumes and folders, which a service may share."""
-    there, here = ComposeLocation.of(copied.original.project), ComposeLocation.of(copied.lines.project)
+    there, here = ComposeLocation.of(copied.original.project), ComposeLocation.of(copied.override.project)
     successors = {there.locate(each.volume or each.source): here.locate(each.source) for each in found.of_database}
     entries = []
     for entry in toml_text.parse(text).get("compose", {}).get("volumes", ()):

@@ -60,9 +60,8 @@ class Application:
             needed = stale_services.replaceable_images(self._project, self._images.to_start())
             for image, why in self._images.renew(self._images.stale(needed), url, progress).items():
                 _LOG.warning("the image that the source ran for %s is not here: %s", ", ".join(image.services), why)
-                if image.builder and synced_mounts.read_if_enabled(
-                    self._project
-                ):  # the copied files are newer than the old image
+                # The copied files are newer than the old image.
+                if image.builder and synced_mounts.read_if_enabled(self._project):
                     with tolerated(f"{image.builder} was not built"), progress.step(f"build {image.builder}"):
                         self.services.build(image.builder)
                         rebuilt.append(image)

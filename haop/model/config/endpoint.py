@@ -100,7 +100,7 @@ class ProxySpec:
             raise SpecError(f"{TABLE}.listen", f'it runs on each host: expected "{LOOPBACK}" or "{EVERY_ADDRESS}"')
 
     @property
-    def guest(self) -> str | None:
+    def adopted_service(self) -> str | None:
         """The endpoint's service name among the application's containers; None if it does not run there."""
         return self.service or (PRIMARY_NAME if self.network else None)
 

@@ -146,7 +146,7 @@ class HostsSpec:
             maximum_lag_on_failover=patroni.size("maximum_lag_on_failover", MAXIMUM_LAG, at_least=2**10),
             followers=tuple(patroni.texts("followers")),
             endpoint=endpoint,
-            tunnels=bool(endpoint and (endpoint.guest or not require_tls)),
+            tunnels=bool(endpoint and (endpoint.adopted_service or not require_tls)),
         )
         etcd.close()
         patroni.close()

@@ -164,8 +164,8 @@ class ContainerCreator:
         if copy := mirror.for_path(project.records):
             copy.catch_up()  # the volume may be new
         state_volume.complete_refill(project)
-        locks.COMMAND.follow(project)
-        guard_hold.ACTING.follow(project)
+        locks.COMMAND.acquire_after_move(project)
+        guard_hold.ACTING.acquire_after_move(project)
         migration.move_records(project)
         applied.publish_configuration(project)
 
@@ -301,9 +301,8 @@ class ContainerCreator:
         for name in (name for name, each in self._spec.sidecars.items() if each.is_guard and name in names):
             self._containers.remove(name)  # it depends on the nodes, and has no data
         if existing := [name for name in names if self._containers.inspect(name)]:
-            placeholder_containers.remove(
-                self._containers
-            )  # else an observer would restore the container that Compose removes
+            # Else an observer would restore the container that Compose removes.
+            placeholder_containers.remove(self._containers)
             self._run("up", "--no-start", *existing, report=report)
         if missing := [name for name in names if name not in existing]:
             self._run("up", "--no-start", "--no-recreate", *missing, report=report)

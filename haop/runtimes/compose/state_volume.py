@@ -1,12 +1,12 @@
-"""The volume that mirrors the cluster's home, and the way back from it: see `templates/common/home.sh`.
+"""The volume that mirrors the state directory, and refills a lost one: see `templates/common/home.sh`.
 
-The home itself is a folder, because the user's commands and the guard must take the same locks, and only root can enter
-Docker's volumes. A record reaches the volume before a command or the guard acts on it; the audit trail and the trends
-follow within five seconds while the guard runs. For a user other than root, a command opens the volume through a
-short-lived container. If that fails, the command warns and goes on, and the guard copies its records.
+The state directory is no volume itself, because the user's commands and the guard must take the same locks, and only
+root can enter Docker's volumes. A record reaches the volume before a command or the guard acts on it; the audit trail
+and the trends follow within five seconds while the guard runs. For a user other than root, a command opens the volume
+through a short-lived container. If that fails, the command warns and goes on, and the guard copies its records.
 
-`haop down --volumes` and `haop adopt --undo` delete the volume, so that the home does not come back. The file
-`CLUSTER_ID.undone` has no mirror.
+`haop down --volumes` and `haop adopt --undo` delete the volume, so that the state directory does not come back. The
+file `CLUSTER_ID.undone` has no mirror.
 """
 
 from contextlib import suppress
@@ -33,13 +33,15 @@ _REFILL = f'await_commands -n || exit {_BUSY}\nif is_home_lost; then open_homes 
 
 
 def attach_mirror(project: Project) -> None:
-    """From here on the records that this process writes reach the volume. Docker is not asked before the first."""
+    """Let this process copy each record that it writes into the mirror's volume. Docker is asked at the first write."""
     if project.state_directory:
         directory.attach_mirror(project.state_directory, partial(_find, project, project.state_directory.name))
 
 
 def refill(project: Project) -> None:
-    """Fill a lost home again. Without the volume, the cluster is new, deleted, or of an earlier release.
+    """Restore a lost state directory from the volume that mirrors it.
+
+    Nothing happens without that volume: then the cluster is new, deleted, or of an earlier release.
 
     Raises:
         Refused: a command that began before the loss is still running.
@@ -78,7 +80,10 @@ def refill(project: Project) -> None:
 
 
 def complete_refill(project: Project) -> None:
-    """Restart the services that mount a folder of the home: theirs is deleted, or had another owner at their start."""
+    """Restart the services that mount a folder of the state directory, if that was just restored from its mirror.
+
+    The folder that they have mounted is deleted, or had another owner at their start.
+    """
     if not (project.state_directory and project.records == project.state_directory and REFILLED.path(project).exists()):
         return
     spec = project.spec
@@ -86,8 +91,8 @@ def complete_refill(project: Project) -> None:
     client = containers.client
     with translate_errors("restart the services that use the home"):
         for found in filter(None, map(containers.inspect, spec.sidecars.keys() - spec.application.sidecars)):
-            uses_home = any(Path(each["Source"]).is_relative_to(project.state_directory) for each in found["Mounts"])
-            if uses_home and found["State"]["Running"]:
+            mounts_state = any(Path(each["Source"]).is_relative_to(project.state_directory) for each in found["Mounts"])
+            if mounts_state and found["State"]["Running"]:
                 client.restart(found["Id"])
     with suppress(FileNotFoundError):  # the guard and a command may both be here
         REFILLED.path(project).rmdir()

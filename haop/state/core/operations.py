@@ -1,4 +1,4 @@
-"""The records of commands: their lock, the audit trail, and the operation in progress."""
+"""The records of operations: the command lock, the operation in progress, the audit trail, and their other results."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -56,9 +56,8 @@ class Intent:
         """The operation, its node and its start time, for a message."""
         if self.node == UNKNOWN:
             return self.action
-        target = (
-            "" if self.action.startswith(ALERT_DRILL) else f" of {self.node}"
-        )  # an alert drill may affect another node
+        # An alert drill may affect another node.
+        target = "" if self.action.startswith(ALERT_DRILL) else f" of {self.node}"
         when = self.at.replace("T", " ").partition(".")[0]
         return f"{self.action}{target}, started at {when}" + (" UTC" if when != self.at else "")
 
