@@ -37,7 +37,9 @@ POSTGRES_PASSWORD_FILE=$PGDATA/password bash -c "$HAOP_SCRIPT" init_scripts.sh "
 
 
 def plan(cluster: Cluster) -> tuple[AdoptionRecord, str]:
-    """Return the adoption record and the name of the adopted service. Changes nothing.
+    """Check that `haop adopt --afresh` applies, and return the stored adoption record and the service's name.
+
+    Changes nothing.
 
     Raises:
         Refused: the service was not adopted in place.

@@ -30,7 +30,7 @@ from haop.system.progress import Progress
 
 
 def apply_rename(project: Project, progress: Progress) -> None:
-    """Update the paths of a cluster over hosts after a rename of the application's folder.
+    """Update the stored paths of a multi-host cluster made by `haop move`, if the application's folder was renamed.
 
     The cluster from before the move is updated too, because it refuses `haop up`.
     """
@@ -51,7 +51,7 @@ def apply_rename(project: Project, progress: Progress) -> None:
 
 
 def reclaim_service(cluster: Cluster, progress: Progress) -> None:
-    """Point the adopted service back at this cluster, unless the other cluster of a move takes the writes.
+    """Point the adopted service back at this cluster, unless the other cluster of a `haop move` takes the writes.
 
     Raises:
         Refused: the application uses the other cluster, and this one has its adopted volume with older data.

@@ -245,7 +245,7 @@ class OldContainerClient:
         return self._sql(old, statement, {**variables, "PGOPTIONS": "", "HAOP_NEEDS_SUPERUSER": ""})
 
     def run_shell(self, container: OldContainer, script: str, variables: Mapping[str, str]) -> None:
-        """Run a script as the user postgres, however long it takes."""
+        """Run a shell script in the container as the user postgres, however long it takes."""
         self._shell(container.id, script, "postgres", variables, NO_LIMIT_SECONDS)
 
     def await_server(self, reference: str, folder: Path | None = None) -> tuple[OldContainer, OldServer]:
@@ -321,9 +321,10 @@ class OldContainerClient:
             self._client.tag(self._client.inspect_container(old.id)["Image"], repository, tag)
 
     def stop(self, container: str) -> None:
-        """Stop the container cleanly, if it still exists, and disable its restart policy. Nothing else changes.
+        """Shut PostgreSQL down cleanly, stop its container if that still exists, and disable the restart policy.
 
-        Its image may declare a stop signal at which PostgreSQL waits for all clients to leave, or writes no checkpoint.
+        Nothing else changes. Its image may declare a stop signal at which PostgreSQL waits for all clients to leave, or
+        writes no checkpoint.
         """
         with translate_errors("stop the container"), suppress(NotFound):
             self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional

@@ -25,9 +25,11 @@ _REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that 
 def undo_destination(
     cluster: Cluster, record: AdoptionRecord, adopted: str, progress: Progress
 ) -> AdoptedVolume | None:
-    """Return where the service expects the cluster's data after an undo; None if it still has the `adopted` version.
+    """Return the volume and path at which the service expects the cluster's data after `haop adopt --undo`.
 
-    It pulls or builds the service's image, if need be.
+    Returns None if the original path applies: the service's image still has the major version `adopted`, and either a
+    dump has left the old data there, or the cluster has the same version and C library. It pulls or builds the
+    service's image, if need be.
 
     Raises:
         Refused: the service would not start, or on an empty database; the hint says what to write.

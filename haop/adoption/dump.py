@@ -103,7 +103,9 @@ class DumpTransfer:
     taken: AdoptedVolume
 
     def rehearse(self, password: str, progress: Progress) -> tuple[int, list[Remark]]:
-        """Restore a dump of the running server, and delete it. Returns the seconds of the outage, and warnings.
+        """Test a dump and restore of the running server on throwaway data.
+
+        Returns the estimated seconds of the real outage, and pg_dump's warnings.
 
         Raises:
             Refused: with the errors of the restore.
@@ -124,7 +126,9 @@ class DumpTransfer:
         return seconds, [Remark(code="dump-warning", message=f"pg_dump says: {each}") for each in warnings]
 
     def run(self, setup: tuple[str, Mapping[str, str]], progress: Progress) -> str:
-        """Fill the volume of db1 from the stopped server's data. Returns their `checksum`.
+        """Dump a copy of the stopped server's data, restore the dump into db1's volume, and compare the rows.
+
+        Returns the `checksum` of the old data directory.
 
         Args:
             setup: a script of psql for the restored server, and its variables.

@@ -215,7 +215,7 @@ class AdoptionPlan:
         )
 
     def first_record(self) -> AdoptionRecord:
-        """Return the record as it is before the first step."""
+        """Return a new adoption record for this plan, with no step completed."""
         old = self.container
         return AdoptionRecord(
             container=old.name,

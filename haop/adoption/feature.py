@@ -17,6 +17,11 @@ from haop.system.tolerance import tolerated
 
 class AdoptionFeature(Feature):
     def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
+        """Repair an adopted cluster's set-up for `haop up`, and return the updated cluster.
+
+        This covers a removed volume, a renamed or overwritten folder, a service that leads to the wrong cluster, and a
+        superuser that haop shares with the application.
+        """
         adopted_volume.replace_lost(cluster, progress)
         if not cluster.project.spec.application.service:
             return cluster
@@ -35,6 +40,7 @@ class AdoptionFeature(Feature):
         return passwords.add_own_superuser(renamed.apply_rename(cluster, record, progress), record)
 
     def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
+        """Build or pull an adopted cluster's image, and write its adoption record if that is missing."""
         if cluster.project.spec.application.volumes:
             from haop.adoption import new_machine
 
@@ -52,13 +58,16 @@ class AdoptionFeature(Feature):
                 passwords.reconcile(cluster, may_set=False)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
+        """Restore the adopted volume's SELinux label, and refuse if the owner has replaced its data directory."""
         adopted_volume.relabel(cluster)
         adopted_volume.require_own_files(cluster)
 
     def beside_after_up(self, cluster: Cluster) -> None:
+        """Rewrite haop's explanatory note in the adopted volume, if the volume's node runs."""
         adopted_volume.write_note(cluster)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
+        """Reconcile the application's role passwords, and replace the adopted service's container if it is outdated."""
         if not cluster.project.spec.application.service:
             return
         from haop.adoption import passwords, service
@@ -69,6 +78,7 @@ class AdoptionFeature(Feature):
             service.renew_container(cluster, progress)
 
     def after_join(self, cluster: Cluster, start: Path) -> None:
+        """Point the Compose override in the folder `start` at the joined cluster, and write a missing `.gitignore`."""
         from haop.adoption import after_move
         from haop.application import gitignore
 
@@ -76,12 +86,16 @@ class AdoptionFeature(Feature):
         after_move.attach_copied_folder(cluster, start)
 
     def follow_passwords(self, cluster: Cluster) -> None:
+        """Give the roles the passwords that were changed in `.env`, if the application has them, too."""
         from haop.adoption import passwords
 
         passwords.set_changed_passwords(cluster)
 
     def find_passwords(self, cluster: Cluster) -> bool:
-        """Record any new password that the application has given its role; return False if it does not run here."""
+        """Record any new password that the application has given its role; no role changes.
+
+        Returns whether the application is on the cluster's machine, not whether a password was found.
+        """
         if not cluster.project.spec.application.shares_machine:
             return False
         from haop.adoption import passwords
@@ -90,6 +104,7 @@ class AdoptionFeature(Feature):
         return True
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        """Yield the findings about the adopted Compose service and its override; none without an adoption."""
         application = cluster.project.spec.application
         # The hosts' monitoring has no applied configuration, nor the application's files.
         is_moved = application.service and application.hosts_endpoint and cluster.project.is_applied

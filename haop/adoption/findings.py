@@ -62,7 +62,7 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
 
 
 def hosts_override_findings(project: Project) -> Iterator[Finding]:
-    """Yield a note if the application's folder has moved, or lacks the override for this cluster over hosts.
+    """Yield a note if the application's folder was renamed, or lacks the override for this multi-host cluster.
 
     An older checkout has no override, or the one from before the move.
     """

@@ -28,7 +28,10 @@ class LostFolder:
 
 
 def find_lost_folder(service: str, folder: Path) -> LostFolder | None:
-    """Return the lost project folder of an adopted service; None if nothing is lost, or the service is not adopted."""
+    """Return the files of an adopted service's lost project folder, read from their copy in a Docker volume.
+
+    Returns None if nothing is lost, or the service is not adopted.
+    """
     if any(_is_complete(config.parent) for config in folder.glob(f"*/{CONFIG}")):
         return None
     for cluster in _candidate_clusters(service, folder):

@@ -28,7 +28,10 @@ class AdoptionOutage(Outage):
         self._is_switched = False
 
     def switch(self) -> None:
-        """Note that the cluster may take writes from here on. Call it before db1 starts."""
+        """Make later errors start the cluster instead of the old container, because the cluster may take writes.
+
+        This only sets a flag. Call it before db1 starts.
+        """
         self._is_switched = True
 
     @contextmanager
@@ -52,12 +55,14 @@ class AdoptionOutage(Outage):
                 raise
 
     def cause(self) -> str | None:
+        """Return why clients have no database now, or None; until `switch`, only the old container is checked."""
         if self._is_switched:
             return super().cause()
         old = self._docker.find(self._record.container)
         return None if old.running and not old.managed_by_haop else f"{old.name} is stopped"
 
     def start(self) -> None:
+        """Start the old container again with its data; after `switch`, start the cluster and admit its clients."""
         if not self._is_switched:
             with defer_signals(), self.progress.step(f"start {self._record.container} again, with all its data"):
                 self._start_old(self._record)
@@ -68,9 +73,11 @@ class AdoptionOutage(Outage):
         super().start()
 
     def result(self) -> str:
+        """Return the message that the database runs again, in the cluster or in the old container."""
         return f"{super().result()}, in {'the cluster' if self._is_switched else self._record.container}"
 
     def remedy(self) -> str:
+        """Return the hint with the command that resumes the adoption."""
         return f"remove the cause, then: {self._record.command(self.project.root)}"
 
     @property

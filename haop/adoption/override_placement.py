@@ -27,7 +27,9 @@ _PROBE = {"entrypoint": ["haop"], "command": ["haop"], "user": "haop"}  # the en
 def choose_file(
     override: Override, started: ComposeProject, volume: str, root: Path, *, may_create: bool
 ) -> OverridePlacement:
-    """Return the override placed in the Compose file of `started` that also serves the most other start commands.
+    """Choose the Compose file of `started` that is to contain haop's override, without installing the override.
+
+    The file wins with which the most other `docker compose` commands of this application work, too.
 
     Args:
         override: the present or former override; it stays in its file if no other one is better.

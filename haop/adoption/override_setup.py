@@ -29,7 +29,7 @@ def render(
     *,
     image: str | None,
 ) -> Override:
-    """Return the first override of an adopted service; it has no file yet.
+    """Return the Compose override that turns the database's service into a proxy to the cluster; no file is written.
 
     Args:
         old: the container of a Compose service.

@@ -72,7 +72,7 @@ def _read_secret(path: str) -> str:
 
 
 def reconcile(cluster: Cluster, *, may_set: bool) -> None:
-    """Record the application's passwords that differ from `.env`.
+    """Find which passwords the application uses for its roles, and record the passwords that differ from `.env`.
 
     With `may_set`, also set new passwords, and reset a password that neither the application nor `.env` has.
     """
@@ -122,7 +122,7 @@ def _warn_of_reset(role: str, key: str) -> None:
 
 
 def set_changed_passwords(cluster: Cluster) -> None:
-    """Set the passwords that the operator has changed in `.env`, if the stack has them, too."""
+    """Give the roles on the primary the passwords that were changed in `.env`, if the application has them, too."""
     agreed = _recorded(cluster, AGREED_PASSWORDS)
     in_env = retired_passwords.without_retired(cluster.project, _env_passwords(cluster))
     if new := {role: each for role, each in in_env.items() if agreed.get(role, each) != each}:

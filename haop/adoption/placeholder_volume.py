@@ -21,12 +21,12 @@ _MARKER = "NO-DATA-HERE"
 
 
 def name(override: Override) -> str:
-    """Return Docker's name of the placeholder volume."""
+    """Return Docker's name of the empty volume that the adopted service mounts in place of its data volume."""
     return f"{override.project.name}_haop-empty"
 
 
 def mark(cluster: Cluster, record: AdoptionRecord) -> None:
-    """Write the marker file into the placeholder volume, so that a later deletion is noticed."""
+    """Write a marker file into the service's empty stand-in volume, so that a later `down --volumes` is noticed."""
     assert record.override
     if path := _marker_path(cluster, record.override):
         _write_marker(cluster, path, "")
@@ -34,7 +34,10 @@ def mark(cluster: Cluster, record: AdoptionRecord) -> None:
 
 
 def deleted_at(cluster: Cluster, record: AdoptionRecord) -> datetime | None:
-    """Return when haop noticed the last deletion of the placeholder volume; None if it was not deleted."""
+    """Return when haop noticed that the service's empty stand-in volume was deleted; None if it was not.
+
+    The first call that misses the marker file in a recreated volume writes the present time into that file.
+    """
     assert record.override
     containers, now = cluster.runtime.containers(_ENDPOINT), SYSTEM_CLOCK.now()
     if not record.is_marked:

@@ -23,6 +23,7 @@ def is_complete(plan: AdoptionPlan | AdoptionRecord) -> bool:
 
 
 def container_name(plan: AdoptionPlan | AdoptionRecord) -> str:
+    """Return the name of the container that is being adopted."""
     return plan.container if isinstance(plan.container, str) else plan.container.name
 
 
@@ -42,7 +43,10 @@ def command_prefix(root: Path, plan: AdoptionPlan | AdoptionRecord | None = None
 
 @contextmanager
 def folder_in_hints(haop: str) -> Iterator[None]:
-    """Let the commands in the hint and the notes of an error begin with `haop`, the result of `command_prefix`."""
+    """Rewrite the commands in the hint and notes of a `HaopError` from the block, so that they name the folder.
+
+    `haop` is the new beginning of each command, the result of `command_prefix`.
+    """
     try:
         yield
     except HaopError as error:
@@ -89,7 +93,10 @@ def run_repair(plan: repair.RepairPlan, operator: Operator) -> None:
 
 
 def replace_data(cluster: Cluster, action: str, named: str | None, operator: Operator, *, dry_run: bool) -> None:
-    """Do --afresh, --use-files or --discard-files; `named` is the container, if the command names one."""
+    """Reset an adopted cluster's databases, or accept or delete a data directory that the owner has copied in.
+
+    `action` is --afresh, --use-files or --discard-files; `named` is the container, if the command names one.
+    """
     if named and (record := AdoptionRecord.read(cluster.project.root)):
         record.require_named(named)
     replace = {"--afresh": _afresh, "--use-files": _use_files, "--discard-files": _discard_files}[action]

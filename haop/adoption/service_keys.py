@@ -47,7 +47,10 @@ _NOT_FOR_SERVERS = re.compile(
 
 
 def keys_with_handling(config: Mapping[str, Any], fate: KeyHandling) -> list[str]:
-    """Return the service's keys that an adoption treats in this way. An unknown key counts as `NAMED`."""
+    """Return the keys set in a Compose service that an adoption treats as `fate` says, such as the refused keys.
+
+    An unknown key counts as `NAMED`: the nodes do not get it, and the plan says so.
+    """
     found = {key for key, value in config.items() if value and not key.startswith("x-")}
     keys = [key for key in found if KEYS.get(key, KeyHandling.NAMED) is fate]
     has_reservations = config.get("deploy", {}).get("resources", {}).get("reservations")

@@ -121,7 +121,7 @@ def _adopted_version(cluster: Cluster, record: AdoptionRecord) -> str:
 
 
 def kept_data(cluster: Cluster, record: AdoptionRecord) -> str | None:
-    """Return a sentence on the data that an upgrade leaves unused in the volume; None if there are none."""
+    """Return a sentence that says where `haop upgrade` has left unused data in the volume; None if it has left none."""
     upgrade = records.read(cluster.project)
     if not upgrade or record.returns_old_data:
         return None
@@ -145,7 +145,9 @@ def lost_writes(cluster: Cluster, record: AdoptionRecord) -> str | None:
 
 
 def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: str | None = None) -> Path:
-    """Return the volume to the old container. The standbys are deleted only after the old server answers.
+    """Undo the adoption: give the data volume back to the old container, and start that container.
+
+    The standbys are deleted only after the old server answers.
 
     Returns:
         The new name of the project's folder.

@@ -96,6 +96,7 @@ class ClientContainer:
         return self._client
 
     def close(self) -> None:
+        """Remove the psql container, if one was started."""
         self._client = None
         self._removal.close()
 
@@ -135,7 +136,10 @@ def remove_rehearsal(cluster: Cluster, record: AdoptionRecord) -> None:
 
 
 def hold_clients(psql_client: PsqlClient) -> float:
-    """Let the endpoint, before its start, admit only this client. Returns the Unix time until which it does."""
+    """Make the database's proxy admit only this psql client for a while, and return the end as a Unix time.
+
+    Call it before the proxy's container starts.
+    """
     deadline, containers = int(SYSTEM_CLOCK.now().timestamp()) + _HOLD_SECONDS, psql_client.containers
     containers.inspect(_ENDPOINT)
     containers.files.put(_ENDPOINT, _ROOT, packed({PurePosixPath("haop-admit"): f"{psql_client.address} {deadline}\n"}))

@@ -107,7 +107,7 @@ class AdoptionRecord:
         return converted(json.loads(text), cls) if text else None
 
     def save(self, folder: Path, **steps: bool) -> Self:
-        """Write the record with these steps set, and return it."""
+        """Write a copy of the record with the given fields changed to `adopt.json`, and return that copy."""
         changed = replace(self, **steps)  # type: ignore[arg-type]  # only the fields of steps
         ADOPTION.typed(AdoptionRecord).write(folders_of(folder), changed)
         return changed

@@ -74,7 +74,7 @@ def service_names(project: ComposeProject) -> list[str]:
 
 
 def create(project: ComposeProject, *names: str, keeps_images: bool = False) -> None:
-    """Replace the containers of these services, if their configuration has changed; do not start them."""
+    """Create these services' containers, or replace them if their configuration has changed; do not start them."""
     run_compose(project, "up", "--no-start", "--no-deps", *_KEEP_IMAGES * keeps_images, *names)
 
 
@@ -84,6 +84,7 @@ def start(project: ComposeProject, *names: str, keeps_images: bool = False) -> N
 
 
 def existing_files(project: ComposeProject) -> list[str]:
+    """Return the project's Compose files that exist on disk."""
     return [file for file in project.files if Path(file).exists()]
 
 

@@ -25,7 +25,9 @@ def image_for_override(spec: ClusterSpec, declared: str | None) -> str | None:
 
 
 def declared_image(own_project: Project, override: Override) -> str | None:
-    """Return the service's image without the override; None if it is built. A changing command caches the answer.
+    """Return the service's image in the user's own Compose files; None if it is built.
+
+    A command that holds the project's lock caches the answer until those files change.
 
     Raises:
         HaopError: Compose cannot read the files.

@@ -84,7 +84,7 @@ def start(cluster: Cluster, progress: Progress, *, renews: bool = False) -> None
 
 
 def restore_files(cluster: Cluster, progress: Progress) -> None:
-    """Write this machine's stack and override again, if the other machine's folder was copied over them."""
+    """Rewrite haop's generated files and the Compose override, if the paired machine's folder was copied over them."""
     project = cluster.project
     if not identity.is_peer(project.records, identity.read_cluster_id(project.root)):
         return

@@ -37,6 +37,7 @@ class DeclaredMount:
 
     @property
     def name(self) -> str:
+        """The volume's key in the Compose file, or else the mount's source, or else "TARGET of SERVICE"."""
         return self.key or self.source or f"{self.target} of {self.service}"
 
 

@@ -128,6 +128,7 @@ def is_in(path: str, folder: str) -> bool:
 
 
 def is_below(path: str, folder: str) -> bool:
+    """Return whether the path lies below the folder, by text alone; the folder itself does not count."""
     return path.startswith(f"{folder}/")
 
 

@@ -25,7 +25,7 @@ _COMMENT = re.compile(rb"(?m)^[ \t]*#.*")
 
 
 def read(override: Override) -> str:
-    """Return the override's text as its file has it; "" if the file has no override."""
+    """Return the block that haop has added to the user's Compose file, as it is on disk; "" if it is missing."""
     found = Path(override.file).is_file() and OVERRIDE_BLOCK.search(Path(override.file).read_bytes())
     return found[0].decode() if found else ""
 

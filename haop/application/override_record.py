@@ -13,7 +13,7 @@ from haop.project import Project
 
 
 def override_of(project: Project) -> Override | None:
-    """Return the override by which the application on this machine uses the cluster; None without an application."""
+    """Return the stored Compose override that connects this machine's application to the cluster, or None."""
     if project.spec.hosts:
         return HOSTS_OVERRIDE.read(project) if project.spec.application.service else None
     return adoption.override if (adoption := AdoptionRecord.read(project.root)) else None

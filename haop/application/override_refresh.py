@@ -24,7 +24,10 @@ def updated_override(project: Project, override: Override) -> Override:
 
 
 def fill_endpoint_volume(cluster: Cluster, progress: Progress) -> None:
-    """Fill the volume that the override mounts, if it was removed, or if only an earlier release ran the cluster."""
+    """Put HAProxy, its scripts and secrets into the volume that the adopted service mounts, unless they are there.
+
+    They are missing if the volume was removed, or if only an earlier release ran the cluster.
+    """
     if running.has_service_files(cluster):
         return
     if cluster.project.spec.hosts:

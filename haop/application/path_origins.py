@@ -24,11 +24,11 @@ class PathOrigins:
         self.folder, self.home = self.linked(folder), f"{self._home_link}{Path.home()}"
 
     def linked(self, path: str) -> str:
-        """Return the path by which Compose is to reach the project's folder, or one of its files."""
+        """Return an absolute path behind the temporary symbolic link that marks the project's folder for Compose."""
         return f"{self._folder_link}{path}"
 
     def portable(self, path: str) -> str:
-        """Return a path of Compose's output as "./data", "~/data" or "/data", according to its origin."""
+        """Return a path of Compose's output as "./data", "~/data" or "/data", according to how the user wrote it."""
         found = Path(os.path.normpath(Path(self.folder, path)))
         if found.is_relative_to(self._folder_link):
             return relative(str(found), self.folder)
@@ -37,7 +37,7 @@ class PathOrigins:
         return self.absolute(str(found))
 
     def absolute(self, path: str) -> str:
-        """Return a path of Compose's output as Compose prints it without the links."""
+        """Return a path of Compose's output as an absolute path without haop's temporary symbolic links."""
         return os.path.normpath(self._prefix.sub("/", path))
 
 

@@ -22,7 +22,7 @@ _HEALTH_SECONDS = 60.0
 
 
 def stopped_services(project: Project) -> list[str]:
-    """Return the services that an unfinished hand-over has stopped."""
+    """Return the services recorded as stopped for an unfinished switchover to the follower; Docker is not asked."""
     return sorted({*_read(project).services.values()})
 
 
@@ -45,7 +45,10 @@ def stop(project: Project) -> None:
 
 
 def keep_stopped(project: Project) -> None:
-    """Keep the guard and a boot from starting the application here, once the other machine takes the writes."""
+    """Disable the restart policies of the application's containers, and forget which of them haop has stopped.
+
+    Then neither the guard nor a boot starts the application here. Call it once the other machine takes the writes.
+    """
     if (found := _read(project)).services:
         STOPPED_APPLICATION.write(project, replace(found, services={}))
     with _application_containers(project) as (docker, containers):

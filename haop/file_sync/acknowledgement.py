@@ -14,7 +14,10 @@ from haop.system.tolerance import tolerated
 
 
 def acknowledge(project: Project) -> list[str]:
-    """Let the follower's next sync delete the files that `haop status` names. Returns a line for each mount."""
+    """Accept the mass deletions that the file sync has held back, and return a line for each affected mount.
+
+    The follower's next sync deletes the files, which `haop status` names; on the follower that sync runs at once.
+    """
     contact = pairing.read_contact(project.records)
     report = contact.files(time.time()) if contact and not contact.is_silent else None
     if not (report and report.state.held):

@@ -33,7 +33,10 @@ class Change:
 
     @property
     def quota(self) -> str:
-        """The name under which kept versions count. Ordinary changes must not use up the room for a truncation."""
+        """The key under which this file's saved old versions count against the daily limit.
+
+        A truncation has its own key, so that ordinary changes do not use up the room for it.
+        """
         return self.entry.path + "/shrunk" * self.has_shrunk
 
 

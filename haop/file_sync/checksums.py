@@ -28,7 +28,11 @@ class ChecksumCandidates:
         self._bytes = 0
 
     def consider(self, entry: Entry) -> None:
-        """Take note of a file that has the same size and time on both machines."""
+        """Collect a file for a comparison by checksum if it was modified recently.
+
+        The caller passes files with the same size and time on both machines. The last sync before a promotion also
+        collects the smallest other files.
+        """
         if self._since <= entry.modified and (self._is_last or entry.modified < self._until):
             self._recent.append(entry)
         elif self._is_last:

@@ -25,4 +25,5 @@ def with_local_override(source_text: bytes, local_text: bytes, recorded: bytes) 
 
 
 def has_only_override(text: bytes) -> bool:
+    """Return whether a Compose file's text has haop's override block, and no content of the user."""
     return bool(OVERRIDE_BLOCK.search(text)) and content_hash(text) == content_hash(b"")

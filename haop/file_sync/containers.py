@@ -35,7 +35,7 @@ _STALLED_SECONDS = 180.0
 
 
 def receiver_task(project: Project) -> SyncTask | None:
-    """Return the settings of the receiver's container; None unless this machine is to receive files."""
+    """Return the settings of the follower's rsync container; None unless this machine is to receive files."""
     paired, link = pairing.read(project.records), link_of(project.spec)
     if not (paired and paired.stage is Stage.FOLLOWER and paired.peer_certificate and link and link.peer):
         return None
@@ -58,7 +58,7 @@ def receiver_task(project: Project) -> SyncTask | None:
 
 
 def record_term_as_source(project: Project) -> None:
-    """Record the current term if this machine is the source.
+    """Record the pairing's term, which each promotion raises, if this machine is the source.
 
     The application may then change the files here, and after a hand-over those changes are no edits of the user.
     """
@@ -97,7 +97,7 @@ def reconcile(cluster: Cluster) -> None:
 
 
 def set_aside_warning(project: Project) -> str:
-    """Return the warning that names the volume with the files that were set aside.
+    """Return the warning that names the volume where syncs have saved files that the source may never have had.
 
     It is for a command that ends the file sync, after which `haop status` no longer names those files.
     """
@@ -106,7 +106,9 @@ def set_aside_warning(project: Project) -> str:
 
 
 def sync_now(cluster: Cluster, progress: Progress, *, is_last: bool = False) -> FileSyncStatus:
-    """Wait for a whole sync that begins after this call. The last one before a promotion compares checksums, too.
+    """Request a sync of the application's files to this follower, wait for its end, and return its status.
+
+    A sync that is already running does not count. With `is_last`, before a promotion, it compares checksums, too.
 
     Raises:
         HaopError: the sync is not complete.

@@ -49,7 +49,10 @@ class Budget:
         self._left = {self._mount_device: available(mount), self._store_device: available(store)}
 
     def take(self, *, arriving: int | None, kept: int | None) -> bool:
-        """Deduct a new file and a kept version of these sizes if both fit, and return whether they do."""
+        """Deduct the bytes of an incoming file and of its saved old version from the free space, if both fit.
+
+        Returns whether they fit, in bytes and inodes. A size of None means that there is no such file.
+        """
         after = dict(self._left)
         for disk, length in ((self._mount_device, arriving), (self._store_device, kept)):
             if length is not None:

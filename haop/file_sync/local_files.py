@@ -55,6 +55,7 @@ class LocalFiles:
         return None
 
     def is_file(self, path: str) -> bool:
+        """Return whether the path is a regular file that is not behind a symbolic link."""
         found = self.status(path)
         return bool(found and stat.S_ISREG(found.st_mode))
 

@@ -25,7 +25,10 @@ class Deletions:
         self._filters = zlib.crc32(ascii(filters).encode())
 
     def hold_back(self, changes: Sequence[Change], source_files: int, acknowledged: Container[float]) -> list[Change]:
-        """Return the changes, with `Fate.HELD` for each deletion that must wait. `acknowledged` has times of holds."""
+        """Return the changes, with `Fate.HELD` for the files of a mass deletion that awaits `haop acknowledge`.
+
+        The held paths are stored in the manifest. `acknowledged` has the start times of the accepted holds.
+        """
         manifest, deleted = self._manifest, self._deleted(changes)
         earlier = manifest.held()
         held = earlier & deleted.keys()
@@ -54,7 +57,7 @@ class Deletions:
 
     @property
     def was_cleared(self) -> bool:
-        """Whether the follower has carried out a mass deletion whose files it still keeps."""
+        """Whether the follower has carried out a mass deletion so recently that it still has copies of the files."""
         return self._now - self._manifest.fact(Fact.CLEARED_AT) < _CACHE_SECONDS
 
     def _deleted(self, changes: Sequence[Change]) -> dict[str, float]:

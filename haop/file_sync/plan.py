@@ -41,7 +41,7 @@ class SyncPlan:
 
     @property
     def chosen(self) -> dict[str, bool]:
-        """The value of `maps_operator` for each synced mount, by name."""
+        """The synced mounts by name, each with whether files of the source's operator go to this machine's operator."""
         return {each.name: each.maps_operator for each in self.record.places}
 
     def brings(self, location: str) -> bool:

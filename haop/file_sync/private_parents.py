@@ -12,16 +12,16 @@ from haop.file_sync.survey import Survey
 
 
 def create(survey: Survey, record: SyncedMounts, image: str) -> None:
-    """Create the missing parents of the source's private folders, for the operator alone."""
+    """Create, for the operator alone, the missing parent folders of mounts that the source hides from other users."""
     for mount in _unprotected(survey, record):
         if not os.path.lexists(parent := Path(mount.location).parent):
             file_workers.create_private_folder(Containers("", None), image, str(parent), record.user, record.group)
 
 
 def exposed_mounts(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:
-    """Return the source's private mounts whose parent folders exist on this machine, and are open to all users.
+    """Return the mounts that a parent folder hides from other users on the source, but not on this machine.
 
-    haop does not change existing folders.
+    Only mounts whose parent folder exists here count. haop does not change existing folders.
     """
     return [each for each in _unprotected(survey, record) if os.path.lexists(Path(each.location).parent)]
 

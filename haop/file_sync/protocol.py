@@ -40,6 +40,7 @@ class InheritedFiles:
 
     @property
     def has_all_edits(self) -> bool:
+        """Whether `edited` is known to name every file that was edited on the former follower."""
         if self.edited_count is None:
             return len(self.edited) < sync_status.SHOWN_EDITS
         return len(self.edited) == self.edited_count

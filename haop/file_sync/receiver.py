@@ -68,7 +68,7 @@ class Receiver:
             self._pause()
 
     def sync(self, url: str, daemon: SourceDaemon, begun: float, *, is_last: bool) -> None:
-        """Sync each mount once, and publish the result. A mount that fails does not stop the others."""
+        """Sync each mount once, and write the result to the stored status. A failed mount does not stop the others."""
         if self._state.obstacle is Obstacle.SOURCE:
             self._publish(obstacle=None, problem=None)
         # Not while the source is away: the kept files may be all that is left.
@@ -150,6 +150,7 @@ def _printable(name: str) -> str:
 
 
 def main() -> None:
+    """Run the sync loop of the follower's container; return at once without settings or the source's certificate."""
     logging.basicConfig(format="%(asctime)s UTC %(message)s", datefmt="%Y-%m-%d %H:%M:%S")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     records, task = Path(RECORDS), Path(STORE, TASK)

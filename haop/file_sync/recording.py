@@ -32,7 +32,7 @@ def new_record(
     declined: Iterable[str],
     surveyed: Survey,
 ) -> SyncedMounts:
-    """Return a record of the chosen mounts, in which the other mounts inside them are private."""
+    """Return an unsaved record of the mounts to sync, which leaves out protected paths and other mounts inside them."""
     taken = tuple(each for each in found if each.name in chosen)
     locations = [each.location for each in taken]
     private = limits.private(locations) | mount_limits.paths_inside((each.location for each in found), locations)

@@ -42,6 +42,7 @@ class Entry(NamedTuple):
 
     @property
     def is_deleted(self) -> bool:
+        """Whether rsync would delete the follower's file, because the source lacks it."""
         return self.change[0] == "*"
 
     @property
@@ -56,22 +57,27 @@ class Entry(NamedTuple):
 
     @property
     def is_file(self) -> bool:
+        """Whether the path is a regular file on the source."""
         return self.change[1] == "f"
 
     @property
     def has_same_content(self) -> bool:
+        """Whether rsync would transfer no content; attributes such as the owner may still differ."""
         return self.change[0] == "."
 
     @property
     def has_other_checksum(self) -> bool:
+        """Whether a comparison by checksum has found that this regular file differs."""
         return self.is_file and self.change[2] == "c"
 
     @property
     def is_same(self) -> bool:
+        """Whether rsync reports no difference in content or attributes."""
         return self.has_same_content and self.change[2] == " "
 
     @property
     def version(self) -> str:
+        """The size and modification time on the source as one text; `FOLDER` for a folder."""
         return FOLDER if self.is_folder else f"{self.size} {self.modified}"
 
 

@@ -42,6 +42,7 @@ def configure(private: Path, modules: list[tuple[str | None, list[str]]]) -> Pat
 
 
 def main() -> None:
+    """Replace this process by an rsync daemon that serves the source's mounts on the loopback interface."""
     private, port, modules = sys.argv[1:]
     path = configure(Path(private), json.loads(modules))
     options = ["--daemon", "--no-detach", "--address=127.0.0.1", f"--port={port}", "--sockopts=TCP_NODELAY"]

@@ -42,6 +42,7 @@ class Size:
 
     @property
     def on_disk(self) -> int:
+        """The estimated bytes on disk: the files' content, and one more block for each file."""
         return self.bytes + self.files * _BLOCK
 
 

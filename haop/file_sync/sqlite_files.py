@@ -26,7 +26,7 @@ def with_journals(database: str) -> list[str]:
 
 
 def group_with_journals(changes: Sequence[Change], local: LocalFiles, manifest: Manifest) -> list[Change]:
-    """Return the changes, with one fate for each database and its journals."""
+    """Return the changes, combined so that a sync treats each SQLite database and its journal files as one unit."""
     by_path = {each.entry.path: each for each in changes}
     journals: dict[str, list[Change]] = defaultdict(list)
     for change in changes:

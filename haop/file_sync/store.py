@@ -60,6 +60,7 @@ class Manifest:
             self._database.execute("PRAGMA user_version = 1")
 
     def version(self, path: str) -> str | None:
+        """Return the version recorded for a synced file, such as its size and time; None if the file is unknown."""
         row = self._database.execute("SELECT version FROM files WHERE path = ?", [os.fsencode(path)]).fetchone()
         return row[0] if row else None
 
@@ -82,28 +83,29 @@ class Manifest:
         return [os.fsdecode(path) for (path,) in rows]
 
     def has_enough_versions(self, path: str) -> bool:
-        """Return whether today's quota of kept versions of a file is used up."""
+        """Return whether the old versions of a file saved today (UTC) have reached the limit in number or in bytes."""
         query = "SELECT count(*), total(bytes) FROM replaced WHERE path = ? AND day = ?"
         count, size = self._database.execute(query, (os.fsencode(path), _today())).fetchone()
         return bool(count >= _VERSIONS_A_DAY or size >= _BYTES_A_DAY)
 
     def count_versions(self, sizes: Iterable[tuple[str, int]]) -> None:
-        """Count kept versions, each a path and a size, against today's quota."""
+        """Add saved old versions, each a path and a size, to today's totals, and forget the totals of other days."""
         self._database.execute("DELETE FROM replaced WHERE day <> ?", [_today()])
         rows = ((os.fsencode(path), _today(), size) for path, size in sizes)
         self._database.executemany("INSERT INTO replaced VALUES (?, ?, ?)", rows)
 
     def fact(self, name: Fact) -> float:
-        """Return the stored number, or 0."""
+        """Return the time or count stored for this mount under the name; 0 if there is none."""
         row = self._database.execute("SELECT value FROM facts WHERE name = ?", [name]).fetchone()
         return row[0] if row else 0
 
     def set_fact(self, name: Fact, value: float) -> None:
+        """Store a time or count for this mount under the name, without committing."""
         if value != self.fact(name):
             self._database.execute("REPLACE INTO facts VALUES (?, ?)", (name, value))
 
     def held(self) -> set[str]:
-        """Return the files whose deletion was held back."""
+        """Return the files of a mass deletion on the source that the follower has held back for `haop acknowledge`."""
         return {os.fsdecode(path) for (path,) in self._database.execute("SELECT path FROM held")}
 
     def hold(self, paths: set[str]) -> None:
@@ -129,7 +131,7 @@ class Store:
 
     @contextmanager
     def manifest(self, location: str, served_since: float) -> Iterator[Manifest]:
-        """Open the manifest of a mount, and commit it after the block.
+        """Open the SQLite database that lists a mount's synced files, and commit it after the block.
 
         The manifest begins anew after each time as the source, in which the application has changed the files.
         """
@@ -155,13 +157,13 @@ class Store:
         return self.folder / kind / _folder_name(at) / location.lstrip("/")
 
     def expire(self, now: float) -> None:
-        """Delete the versions that were kept for more than `KEPT_DAYS`."""
+        """Delete the saved copies of replaced and deleted files after `KEPT_DAYS`; the folder `set-aside` stays."""
         for folder in self.folder.glob(f"{KEPT}/*"):
             if folder.name < _folder_name(now - KEPT_DAYS * DAY_SECONDS):
                 shutil.rmtree(folder)
 
     def set_aside(self) -> tuple[str, ...]:
-        """Return the folders with files that were set aside, the oldest first."""
+        """Return the folders in which syncs have saved files that the source may never have had, the oldest first."""
         return tuple(sorted(map(str, self.folder.glob(f"{SET_ASIDE}/*"))))
 
 

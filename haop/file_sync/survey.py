@@ -47,7 +47,7 @@ def completed_adoption(project: Project) -> AdoptionRecord | None:
 
 
 def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
-    """Return the survey of the cluster's application; None if haop knows no application."""
+    """Return the mounts, images and users of this machine's application; None if haop knows no application."""
     if not ((adoption := completed_adoption(project)) and (override := adoption.override)):
         return None
     if not Path(override.project.folder).is_dir():

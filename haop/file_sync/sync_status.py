@@ -22,7 +22,7 @@ def read(records: Path) -> FileSyncStatus | None:
 
 
 def read_for_term(records: Path, term: int) -> FileSyncStatus | None:
-    """Return the stored status of the file sync if it belongs to this term, or else None."""
+    """Return the stored status of the file sync; None unless it is of this term, which each promotion raises."""
     status = read(records)
     return status if status and status.term == term else None
 

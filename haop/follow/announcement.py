@@ -13,7 +13,10 @@ _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
 
 
 def announce_work(project: Project) -> None:
-    """Record this machine's planned work for the link, and announce an expected restart to the notifier."""
+    """Record the operator's running command or deliberate stop, so that neither machine reports it as a failure.
+
+    The service `link` sends the record to the other machine. An expected restart is also announced to the notifier.
+    """
     records = project.records
     if work := _current_work(project):
         planned_work.write(records, work)

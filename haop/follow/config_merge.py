@@ -18,7 +18,10 @@ _LOCAL_KEYS = {("cluster", "name"), ("cluster", "postgres"), ("compose", "image"
 
 
 def changed_names(project: Project) -> list[str]:
-    """Return the names of the keys that the source has changed since they were last taken."""
+    """Return the keys of `haop.toml` and `.env` that the source has changed since this follower last merged them.
+
+    This reads the stored copies of the source's files.
+    """
     return _changes(project, *(peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES)))
 
 
@@ -81,7 +84,7 @@ class PendingChanges:
 
 
 def pending(project: Project) -> PendingChanges | None:
-    """Return the source's changes that this machine has not applied; None if there are none."""
+    """Return the unapplied changes in the stored copy of the source's `haop.toml` and `.env`, or None."""
     base, theirs = (peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
     if not (names := _changes(project, base, theirs)):
         return None

@@ -16,7 +16,7 @@ from haop.state.core.pairing import Divergence, Pairing, Position, Stage
 
 
 def peer_primary(project: Project) -> Position | None:
-    """Return the WAL position of the other machine's primary; None until its link has reported one."""
+    """Return the WAL position in the other machine's last stored report; None unless it reported one as the source."""
     peer_state = (contact := pairing.read_contact(project.records)) and contact.theirs
     return peer_state.position if peer_state and peer_state.stage is Stage.SOURCE else None
 
@@ -40,7 +40,10 @@ def is_other_database(cluster: Cluster, system: str) -> bool:
 
 
 def save_wal(cluster: Cluster, paired: Pairing, primary: Position) -> Divergence:
-    """Save the WAL after the fork of the new primary's timeline, and record the loss. The nodes must be fenced."""
+    """Save this demoted cluster's WAL after the fork of the new primary's timeline, and record the lost commits.
+
+    The caller must have fenced the nodes.
+    """
     project, engine = cluster.project, cluster.engine
     roles = {node.name: role for node in project.spec.nodes if (role := engine.role_on_disk(node.name))}
     nodes = [name for name, role in roles.items() if role is Role.PRIMARY] or [*roles]
@@ -60,9 +63,10 @@ def save_wal(cluster: Cluster, paired: Pairing, primary: Position) -> Divergence
 
 
 def record_peer_divergence(project: Project, paired: Pairing) -> Divergence | None:
-    """Replace the promoted machine's loss of unknown extent by the divergence that the demoted machine reports.
+    """Record on the promoted machine which commits the promotion lost, as the demoted machine has reported them.
 
-    Returns that divergence; None until it is reported.
+    This replaces the record that an unknown number of commits may be lost. Returns that divergence; None until it is
+    reported.
     """
     peer_state = (contact := pairing.read_contact(project.records)) and contact.theirs
     if not (peer_state and peer_state.term == paired.term and (found := peer_state.divergence)):

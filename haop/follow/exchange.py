@@ -79,7 +79,10 @@ class Exchange:
         return self._node
 
     def take_turn(self) -> None:
-        """Begin an exchange, unless the other machine has just done that. The follower's turn comes first."""
+        """Exchange status reports with the other machine, if that is due; a failure is recorded, not raised.
+
+        A follower always asks. Any other machine asks only if there has been no recent exchange.
+        """
         paired = self.own()
         patience = 0 if paired.stage is Stage.FOLLOWER else 2 * INTERVAL_SECONDS
         if time.monotonic() - self._observed_at > INTERVAL_SECONDS * 1.5 or not patience:

@@ -38,7 +38,7 @@ class FollowFeature(Feature):
     on_follower = True
 
     def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
-        """Remove what is left of a pairing that `haop follow --stop` has ended, on either machine."""
+        """Remove a source's link, slots and `[follow]` if `haop follow --stop` was run on either machine."""
         paired = pairing.read(cluster.project.records)
         if not (paired and paired.stage is Stage.SOURCE and paired.is_ended):
             return cluster
@@ -48,6 +48,7 @@ class FollowFeature(Feature):
             return unpairing.remove(cluster)
 
     def before_up(self, cluster: Cluster) -> None:
+        """Refuse a cluster with `[follow]` that has no pairing record, or whose guard Docker does not start at boot."""
         spec = cluster.project.spec
         if spec.has_link and not pairing.read(cluster.project.records):
             raise Refused(_NO_PAIRING, hint=_PAIR)
@@ -82,6 +83,10 @@ class FollowFeature(Feature):
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
+        """Do a task that follows `haop promote`: begin a new lineage of offsite backups, or start the application.
+
+        The application is started here only if another command completes an interrupted promotion.
+        """
         command = locks.COMMAND.command(cluster.project)
         if task is Task.DECLARATIONS and replaced.by == "promote" and command != "promote":
             from haop.follow import serving
@@ -94,12 +99,14 @@ class FollowFeature(Feature):
         return ()
 
     def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
+        """Return the loops that the guard runs in threads, by name: one for the pairing, one for the file sync."""
         from haop.file_sync import supervision as file_sync_supervision
         from haop.follow import supervision
 
         return {self.name: supervision.supervise, "files": file_sync_supervision.supervise}
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+        """Yield the findings about the second machine: replication, settings, synced files and images."""
         project = cluster.project
         if not (paired := pairing.read(project.records)):
             if project.spec.has_link:
@@ -151,6 +158,7 @@ class FollowFeature(Feature):
         yield on_event
 
     def acknowledge_alone(self, project: Project) -> Iterable[str]:
+        """Accept the file sync's held mass deletions and a promotion's wrong images; return a line for each loss."""
         if not project.spec.has_link:
             return ()
         from haop.file_sync import acknowledgement
@@ -159,6 +167,7 @@ class FollowFeature(Feature):
         return [*acknowledgement.acknowledge(project), *stale_services.acknowledge(project)]
 
     def after_deletion(self, cluster: Cluster) -> None:
+        """Notify a paired machine that this cluster was deleted, and forget the pairing."""
         if pairing.stage_of(cluster.project.records):
             from haop.follow import unpairing
 

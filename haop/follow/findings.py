@@ -25,7 +25,10 @@ _OTHER_DATABASE = "the source has another database, as after a loss of its volum
 
 
 def findings(paired: Pairing, contact: Contact | None, now: float, first_node: str) -> Iterator[Finding]:
-    """Yield the findings about the pairing on a source or a follower; `unfinished.py` has the stages between."""
+    """Yield the findings about the pairing on a source or a follower, from the given records.
+
+    `unfinished.py` reports an incomplete promotion, hand-over or demotion.
+    """
     follows = paired.stage is Stage.FOLLOWER
     if paired.is_ended and follows:
         last_commit = describe_last_commit(contact.last_commit if contact else None)

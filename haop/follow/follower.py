@@ -33,6 +33,7 @@ _STREAMING_SECONDS = 30.0
 
 
 def engine_of(cluster: Cluster) -> Following:
+    """Return the cluster's replication engine, asserting that it supports a follower."""
     assert isinstance(cluster.engine, Following), "only a Compose cluster has [follow]"
     return cluster.engine
 
@@ -79,7 +80,10 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
 
 
 def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str]]:
-    """Apply the configuration, and start the link. Returns the cluster with it, and its outdated running services."""
+    """Merge the source's changed settings, apply the configuration, and start the service `link`.
+
+    Returns the updated cluster, and the running services whose configuration was outdated.
+    """
     if changes := config_merge.pending(cluster.project):
         with progress.step(f"take over from the source: {', '.join(changes.names)}"):
             cluster = cluster.edited(changes.variables, changes.settings(changes.parts))
@@ -140,13 +144,19 @@ def stop_source_services(cluster: Cluster, *, sidecars_only: bool = False) -> No
 
 
 def clone_progress(project: Project) -> Iterator[Work]:
-    """Yield the progress of a base backup, as the source reports it."""
+    """Yield the bytes that the follower's base backup has copied, from the source's last stored report.
+
+    Yields once, or not at all if the report has no base backup. The source is not asked.
+    """
     if (contact := pairing.read_contact(project.records)) and contact.theirs and (cloned := contact.theirs.cloned):
         yield Work("clone", cloned[0], f"{size(cloned[0])} of about {size(cloned[1])}")
 
 
 def await_contact(project: Project, is_enough: Callable[[Contact], bool], seconds: float = _STREAMING_SECONDS) -> None:
-    """Wait for a report of the link that is newer than this call. After the deadline the status says what is wrong."""
+    """Wait until the service `link` stores a status that is newer than this call and satisfies `is_enough`.
+
+    A timeout raises nothing: the cluster's status then says what is wrong.
+    """
     begun = time.time()
 
     def has_come() -> bool:

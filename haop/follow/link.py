@@ -212,6 +212,7 @@ async def _relay_to_rsync(reader: _Reader, writer: _Writer) -> None:
 
 
 def main() -> None:
+    """Run the service that connects the two machines, after waiting for a readable pairing record."""
     form = "%(asctime)s.%(msecs)03d UTC [%(process)d] %(levelname)s:  haop: %(message)s"
     logging.basicConfig(format=form, datefmt="%Y-%m-%d %H:%M:%S")
     _LOG.setLevel(logging.INFO)

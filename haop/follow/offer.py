@@ -81,7 +81,9 @@ class Admission:
 
 
 def describe(cluster: Cluster) -> Offer:
-    """Return the offer that describes this cluster to a follower. Changes nothing.
+    """Return what a follower needs to know of this cluster, such as its image, size and configuration files.
+
+    Changes nothing.
 
     Raises:
         Refused: this cluster cannot be a source.

@@ -14,11 +14,12 @@ _MOST_EARLIER = 5
 
 
 def read(records: Path, record: Record[dict[str, str]]) -> dict[str, str]:
-    """Return the stored texts by file name; empty if none are stored."""
+    """Return the stored copies of the other machine's `haop.toml` and `.env` by name; empty if none are stored."""
     return record.read(records) or {}
 
 
 def write(records: Path, record: Record[dict[str, str]], files: Mapping[str, str]) -> None:
+    """Store the texts of the other machine's files in `record`, unless they are unchanged."""
     if files != read(records, record):
         record.update(records, lambda _: dict(files))
 
@@ -58,4 +59,5 @@ def is_role_password(key: str) -> bool:
 
 
 def digest(files: Mapping[str, str]) -> str:
+    """Return a hash of the files' names and texts."""
     return hashlib.sha256(json.dumps(files, sort_keys=True).encode()).hexdigest()[:32]

@@ -190,7 +190,7 @@ def _image_lines(project: Project, promotion: PromotionPlan) -> Iterator[str]:
 
 
 def require_still_silent(cluster: Cluster) -> None:
-    """Check that the other machine is still silent: it may have returned while the operator was asked.
+    """Check that the other machine is still unreachable: it may have returned while the operator was asked.
 
     Raises:
         Refused: it answers.
@@ -299,7 +299,7 @@ def _differing_files(project: Project, term: int) -> Iterator[str]:
 
 
 def describe_missing(project: Project, paired: Pairing, *, can_wait: bool) -> Iterator[str]:
-    """Name the mounts and images that this follower lacks.
+    """Yield messages about the application's mounts and images that this follower lacks.
 
     Raises:
         Refused: a mount is not copied, and the promotion can wait. Compose would mount an empty volume instead.

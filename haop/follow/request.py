@@ -28,6 +28,7 @@ class RejoinPlan:
 
     @property
     def lines(self) -> tuple[str, ...]:
+        """The plan as the operator reads it: this former source becomes the follower, and loses diverged commits."""
         discarded = "commits that only it has are discarded, their WAL is kept"
         return (f"this cluster follows {self.paired.peer}, with one node; {discarded}",)
 

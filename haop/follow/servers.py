@@ -42,6 +42,7 @@ class Node:
 
 
 def address(name: str) -> Endpoint:
+    """Return the host name and port of a node on the replication network."""
     return Endpoint(f"{name}.replication", 5432)
 
 

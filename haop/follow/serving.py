@@ -74,7 +74,11 @@ class Serving:
             _start_poolers(Cluster.of(cluster.project.whole), self._operator)
 
     def serve(self, cluster: Cluster) -> bool:
-        """Start the routes and the application, unless commits wait for a standby. Returns whether that was done."""
+        """Start the proxies, the poolers and, if agreed, the application on the promoted machine, at most once.
+
+        Returns False if there is no primary, commits wait for a standby, or a proxy does not start. A failure of the
+        application is left in `failure`.
+        """
         if self._was_tried:
             return True
         primary = cluster.engine.observe().primary

@@ -37,7 +37,7 @@ def require_possible(old: Cluster, new: Cluster) -> None:
 
 
 def require_destination(old: Cluster, folder: Path) -> None:
-    """Refuse if the cluster has moved to another folder."""
+    """Raise `Refused` if `haop move` has already replaced this cluster by a cluster that is not in `folder`."""
     if (departure := moved.departure(old.project)) and Path(departure.to) != folder:
         hint = f"move that one: haop -C {departure.to} move ..."
         raise Refused(f"this cluster has moved to {departure.to}", hint=hint)
@@ -51,7 +51,11 @@ def primary_of(cluster: Cluster) -> str:
 
 
 def require_target(new: Cluster, endpoint: Endpoint) -> None:
-    """Refuse a move that would leave two primaries, or none."""
+    """Raise `Refused` if a move to `new` would leave two primaries, or none.
+
+    That is so if `new` has a primary, is a multi-host cluster with the data of an earlier move, or has containers that
+    cannot reach `endpoint` because it is a loopback address.
+    """
     root = new.project.root
     if new.engine.observe().primary:
         raise Refused(f"{root} is a running cluster with data of its own", hint="name another folder")

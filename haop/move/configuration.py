@@ -67,7 +67,7 @@ _LOWEST_PORT = 1024  # in a host's network, only root listens on lower ones
 
 
 def project_files(old: Project, folder: Path, options: InitOptions) -> tuple[dict[str, str], dict[str, str]]:
-    """Return the new project's files by name, and the reason for each table that would be invalid there.
+    """Return the texts of the new project's files by name, and why tables of the old `haop.toml` are invalid there.
 
     Raises:
         Refused: the hosts cannot run the nodes.

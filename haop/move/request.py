@@ -57,7 +57,10 @@ def source_folder(folder: Path, to: Path | None, *, back: bool) -> Path:
 
 
 def move(cluster: Cluster, to: Path | None, nodes: int | None, hosts: Sequence[str], operator: Operator) -> MoveOutcome:
-    """Move to the project in `to`; without one, back to this cluster. The caller holds this cluster's lock."""
+    """Replace this cluster by the cluster in the folder `to`; if `to` is None, move the database back to this one.
+
+    The caller must hold this cluster's lock.
+    """
     where = f"to {to}" if to else f"back to {cluster.project.root}"
     confirm = partial(_confirm, f"Stop writes, and move {where}?", operator)
     if not operator.can_answer:
@@ -87,7 +90,7 @@ def dry_run(
 
 
 def abandon_successor(cluster: Cluster, operator: Operator, *, is_dry_run: bool) -> MoveOutcome:
-    """Start this cluster again, without the writes of its successor."""
+    """Start this cluster again after a `haop move`, giving up the writes of the cluster that replaced it."""
     departure = moved.departure(cluster.project)
     other = _counterpart(cluster) if departure is None or Path(departure.to).exists() else None
     question = "Start this cluster again, without what was written since it moved?"

@@ -28,7 +28,9 @@ _STAYING = {"redis", "web"}
 
 
 def prepare_sidecars(new: Cluster, progress: Progress) -> dict[str, str]:
-    """Get the sidecars' images, and create the folder of the backups. Returns the tables that failed, with the reasons.
+    """Get the sidecars' images onto the new hosts, and create the folder of the backups.
+
+    Returns the reason for each table of `haop.toml` whose sidecars could not be prepared.
 
     Raises:
         HaopError: no host answers, or the nodes' own image cannot be built.
@@ -137,7 +139,7 @@ def begin_offsite_lineage(old: Cluster, new: Cluster) -> None:
 
 
 def remaining_services(project: Project) -> list[str]:
-    """Return the services that keep running in the project of a cluster that has moved."""
+    """Return the configured sidecars that `haop move` leaves running in the old project; none before a move."""
     return sorted(_STAYING & project.spec.sidecars.keys()) if moved.departure(project) else []
 
 

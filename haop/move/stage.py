@@ -18,7 +18,7 @@ class Stage(Enum):
 
 
 def stage_of(old: Project, new: Project) -> Stage:
-    """Return the stage that the move between two projects has reached.
+    """Return how far `haop move` has come, according to the stored records of the two projects.
 
     The latest record decides: those of earlier stages are removed only afterwards.
 

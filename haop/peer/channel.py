@@ -45,7 +45,7 @@ def tls_context(records: Path, peer_certificate: str, *, is_server: bool) -> ssl
 
 
 def ask(records: Path, peer: Endpoint | None, request: Mapping[str, Any], seconds: float = CONNECT_SECONDS) -> Any:
-    """Send a request to the other machine's link, and return the answer.
+    """Send a request over TLS to the service `link` on the paired machine, and return the answer.
 
     Raises:
         ConnectionFailed: there is no answer within so many seconds.

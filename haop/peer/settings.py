@@ -30,6 +30,7 @@ class LinkSettings(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """Parse the table `[follow]` of `haop.toml`; None unless it is `given`. Raises `SpecError`."""
         if not given:
             return None
         port = table.integer("port", at_least=1, at_most=65535, default=PORT)

@@ -48,7 +48,9 @@ class CopiedFolder:
 
 
 def plan(original: AdoptionRecord, folder: Path, project_folder: str) -> CopiedFolder:
-    """Examine the copied folder, in which `project_folder` will be haop's sub-folder. Changes nothing.
+    """Examine this machine's copy of the source's application folder, and describe how haop will use it.
+
+    `project_folder` will be haop's sub-folder. Changes nothing.
 
     Raises:
         Refused: it lacks a Compose file of the original, or Compose cannot read them.

@@ -146,7 +146,7 @@ def _missing_images(project: Project, found: Survey) -> list[str]:
 
 
 def peer_exclude(project: Project) -> list[str]:
-    """Return the entries of `[follow] exclude` on the other machine."""
+    """Return `[follow] exclude` from the stored copy of the other machine's `haop.toml`; empty if it is unreadable."""
     with suppress(ValueError, LookupError, TypeError):
         table = reading.parse(peer_files.read(project.records, PEER_FILES)[CONFIG])[TABLE]
         return [str(each).rstrip("/") for each in table["exclude"]]

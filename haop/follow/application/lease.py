@@ -35,15 +35,19 @@ class Lease:
         self._is_retired = False
 
     def close(self) -> None:
+        """Shut down the background thread without waiting; the application is not started again."""
         self._worker.shutdown(wait=False, cancel_futures=True)
 
     def begin(self) -> Mapping[str, Any]:
-        """Begin to stop the application in the background, and return the answer of `renew`."""
+        """Begin to stop the application in the background for a switchover, and return `{"is_stopped": ...}`.
+
+        The stop is a lease: unless `renew` is called in time, a source starts its application again.
+        """
         self._stop = self._worker.submit(stopping.stop, self._project)
         return self.renew()
 
     def renew(self) -> Mapping[str, Any]:
-        """Extend the lease, and answer whether the application has stopped.
+        """Keep the application stopped for another `SECONDS`, and return `{"is_stopped": ...}`.
 
         Raises `Refused` if the lease has ended, or the stop has failed.
         """
@@ -56,19 +60,19 @@ class Lease:
         return {"is_stopped": is_done}
 
     def end(self) -> None:
-        """End the lease, so that a source starts its application again."""
+        """Stop holding the application down, so that a source starts it at the next `reconcile_application`."""
         self._stop, self._due_at = None, self._clock.monotonic()
 
     def require_unbroken(self) -> None:
-        """Raise `Refused` if the application may have written files since it was stopped."""
+        """Renew the lease, and raise `Refused` if the application may have written files since it was stopped."""
         self.renew()
         if running := stopping.running_services(self._project):
             raise Refused(f"another program has started {', '.join(running)} there", hint=_REPEAT)
 
     def reconcile_application(self, stage: Stage) -> None:
-        """Start or retire the application as this machine's stage requires, unless a lease is held.
+        """Restart the stopped application on a source, or disable its restarts on a follower or demoted machine.
 
-        Call it often. It does not block.
+        Nothing happens while a switchover holds the application down. Call it often. It does not block.
         """
         if self._clock.monotonic() < self._due_at or (self._reconciling and not self._reconciling.done()):
             return

@@ -29,7 +29,10 @@ _ANSWER_SECONDS = 20.0
 
 
 def update_report(project: Project, paired: Pairing, docker: Containers) -> ServicesReport | None:
-    """Observe the application, and record any change. Returns the report; None without an application."""
+    """Update and return the stored report of the application's images; None without an application.
+
+    A source reports its services and their images, a follower the services whose image it lacks.
+    """
     if not (override := override_of(project)):
         return None
     before = running_services.read_own(project.records, paired.term) or ServicesReport(term=paired.term)

@@ -8,17 +8,21 @@ from haop.model.application_report import ServicesReport
 
 
 def read_own(records: Path, term: int) -> ServicesReport | None:
-    """Return this machine's report; None if its guard has written none in this term."""
+    """Return the stored report of this machine's application services and images.
+
+    Returns None if the guard has written none in this term, which each promotion raises.
+    """
     found = OWN_SERVICES.read_if_intact(records)
     return found if found and found.term == term else None
 
 
 def write_own(records: Path, report: ServicesReport) -> None:
+    """Store the report of this machine's application services and images."""
     OWN_SERVICES.write(records, report)
 
 
 def read_source(records: Path) -> ServicesReport | None:
-    """Return the last report of the source; None if it has sent none."""
+    """Return the stored copy of the source's last report of its services and images; None if it has sent none."""
     return SOURCE_SERVICES.read_if_intact(records)
 
 
@@ -32,4 +36,5 @@ def store_source(records: Path, report: ServicesReport) -> None:
 
 
 def forget_source(records: Path) -> None:
+    """Delete the stored copy of the source's report of its services and images."""
     SOURCE_SERVICES.remove(records)

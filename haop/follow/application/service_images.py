@@ -69,7 +69,10 @@ class ServiceImages:
         return [each for each in among if not images.has_same_image(self._docker, each.name, each.image)]
 
     def at_risk(self) -> list[SourceImage]:
-        """Return the stale images, except images that only lack their name here, as after a rename of the folder."""
+        """Return the source's images that this machine lacks.
+
+        An image does not count if it only lacks its name here, as after a rename of the folder.
+        """
         docker = self._docker
         return [each for each in self.stale() if docker.has_image(each.name) or not docker.has_image(each.image.id)]
 
@@ -118,6 +121,7 @@ class ServiceImages:
 
 
 def services_of(needed: Iterable[SourceImage]) -> tuple[str, ...]:
+    """Return the sorted names of the services that use these images."""
     return tuple(sorted({service for each in needed for service in each.services}))
 
 

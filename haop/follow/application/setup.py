@@ -43,7 +43,7 @@ class SyncOptions:
 
 
 def survey_to_sync(options: SyncOptions, offer: Offer, link: LinkSettings | None, *, is_new: bool) -> Survey | None:
-    """Return the survey of the source's application if its files are to be synced, or else None.
+    """Return the source's description of its application's mounts and images; None if no files are to be synced.
 
     A new follower has the `link` of its source.
 

@@ -58,7 +58,10 @@ def findings(project: Project, paired: Pairing, docker: Containers) -> Iterator[
 
 
 def acknowledge(project: Project) -> list[str]:
-    """Accept the present images. Returns what was lost."""
+    """Clear the finding that a promotion left services without the source's image, and audit that loss.
+
+    Returns a line that names the services; no line if there are none.
+    """
     if not (stale := _remaining(project, Containers("", None))):
         return []
     lost = f"the image that the other machine ran for {', '.join(stale)}"
