@@ -78,6 +78,7 @@ class Scan:
 
     @classmethod
     def parse(cls, lines: Iterable[str]) -> "Scan":
+        """Parse the output of `backup.sh scan`, which has a name and a value on each line."""
         found = dict(line.split() for line in lines)
         stop, later, end = (Lsn.parse(found[name]) if name in found else None for name in ("stop", "later", "end"))
         commit = datetime.fromisoformat(found["commit"]).replace(tzinfo=UTC) if "commit" in found else None

@@ -56,7 +56,7 @@ def contents(cluster: Cluster) -> Repository:
 
 
 def previous_version_backups(cluster: Cluster, found: Repository) -> Sequence[Lineage]:
-    """Return the lineages of backups that major upgrades have set aside in a repository.
+    """Return the backups and WAL that major upgrades have set aside in a repository, one set for each upgrade.
 
     Works also while the cluster is down or lost.
     """

@@ -68,6 +68,7 @@ class Archive(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """Parse `[backup]` of `haop.toml`; None unless the table is `given`. Raises `SpecError` if it is invalid."""
         if not given:
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
@@ -194,6 +195,7 @@ class Offsite(Sidecar):
 
     @classmethod
     def from_table(cls, table: Table, *, given: bool) -> Self | None:
+        """Parse `[offsite]` of `haop.toml`; None unless the table is `given`. Raises `SpecError` if it is invalid."""
         if not given:
             return None
         if re.match(r"\w+://[^/@]*:[^/@]*@", str(table.values.get("store"))):  # the usual error would print it

@@ -56,7 +56,7 @@ class BackupFeature(Feature):
             folder.check(cluster)
 
     def before_start(self, cluster: Cluster, orphans: Sequence[str]) -> None:
-        """Refuse a new cluster on a lost cluster's backups on a remote host."""
+        """Refuse to start a cluster over several hosts if no node has data, but a host has a backup repository."""
         from haop.backup import folder  # noqa: PLC0415 - see above
 
         folder.check_on_host(cluster)

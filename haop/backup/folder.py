@@ -15,11 +15,11 @@ from haop.model.service import State
 
 
 def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False) -> None:
-    """Refuse a folder that is unsuitable as the backup repository.
+    """Refuse a folder that is unsuitable as the backup repository; a cluster over several hosts is not checked.
 
-    Unless `restoring`, also refuse a new cluster on a lost cluster's backups.
+    Unless `restoring`, also refuse if the folder has backups but no node has data: the cluster would start empty.
 
-    With `switching` the caller completes an interrupted change of its history.
+    With `switching` the caller completes an upgrade's interrupted change of the repository.
 
     Raises:
         Refused: the hint names the fix.
@@ -52,12 +52,13 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
 
 
 def require_mounted(cluster: Cluster) -> None:
-    """Refuse a backup folder that lacks the cluster's repository, as when its disk is not mounted.
+    """Refuse if a backup folder lacks the file that marks it as a repository, as when its disk is not mounted.
 
-    The backup service must have run before. A new repository would hide the backups.
+    A new repository there would hide the backups. Call this only for a cluster whose backup service has run before:
+    that is not checked, and a folder that was never used is refused, too.
 
     Raises:
-        Refused: it is empty or missing.
+        Refused: the folder is missing, or is no repository.
     """
     for name, archive in archives(cluster.project.spec.sidecars).items():
         if not _is_repository(cluster, name):
@@ -79,7 +80,9 @@ def _is_repository(cluster: Cluster, name: str) -> bool:
 
 
 def require_data(cluster: Cluster) -> None:
-    """Refuse to start a new, empty cluster while restored data are gone or have not arrived.
+    """Refuse to start a cluster on one machine if it has backups configured, and no node has data.
+
+    Call it after a restore: the restored data are then gone or have not arrived, and the cluster would start empty.
 
     The contents of the backup folder do not matter.
 
@@ -141,7 +144,9 @@ def is_on_disk_of_new_cluster(folder: Path, project: Path) -> bool:
 
 
 def check_on_host(cluster: Cluster) -> None:
-    """Refuse a new cluster on a lost cluster's backups on a remote host. The containers must exist.
+    """Refuse to start a cluster over several hosts if no node has data, but a host has a backup repository.
+
+    The caller must have created the containers, through which the files are read.
 
     An unreachable host may have data, so it prevents the refusal.
 
@@ -166,7 +171,10 @@ def _lost_cluster_error(archive: Archive) -> Refused:
 
 
 def has_backups(folder: Path) -> bool:
-    """Return whether the folder is a repository. A repository may be readable only by the servers' user."""
+    """Return whether the folder has the file that marks a backup repository, even one without a backup yet.
+
+    It is also True if access is denied: a repository may be readable only by the servers' user.
+    """
     return _has_file(folder, IDENTIFIER, if_denied=True)
 
 

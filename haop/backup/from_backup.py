@@ -60,7 +60,7 @@ class Origin:
         self._fetched: str | None = None  # the first segment
 
     def recovery(self, request: Request) -> Recovery:
-        """Choose the lineage and the backup for a request, and return the planned recovery.
+        """Choose which cluster's backups (the lineage) and which backup to restore, and return the planned recovery.
 
         Raises:
             Refused: the target cannot be reached, or the lineage is ambiguous.

@@ -24,6 +24,7 @@ def quoted(name: str, keywords: Collection[str] = ()) -> str:
 
 
 def format_table_name(table: tuple[str, str]) -> str:
+    """Return `schema.name`, each part quoted as in SQL if its characters require that."""
     return ".".join(map(quoted, table))
 
 

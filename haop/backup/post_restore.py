@@ -52,7 +52,10 @@ def resume_archive(cluster: Cluster, progress: Progress, *, is_other_cluster: bo
 
 
 def begin_offsite_lineage(cluster: Cluster) -> None:
-    """Make offsite backups go to a new lineage, so that a restore regards the predecessor's lineage as ended."""
+    """Make offsite backups go to a new lineage: a set of backups and WAL apart from those of the replaced data.
+
+    A restore then regards the earlier lineage as ended.
+    """
     # Without the mark `haop status` reports a second writer, and a restore asks for the lineage.
     with tolerated("the offsite copy has no new lineage"), started(cluster, Archive.name):
         BackupService.of(cluster).run("restored")

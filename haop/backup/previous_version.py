@@ -13,13 +13,13 @@ from haop.errors import Refused
 
 
 def copy_command(lineage: Lineage, *, offsite: bool) -> str:
-    """Return the `haop copy` command that restores the latest state of a lineage into a staging cluster."""
+    """Return the `haop copy` command that restores the latest state of these backups into a separate, new cluster."""
     version = lineage.repository.postgres or "VERSION"
     return f"haop copy ../postgres{version}{' --offsite' if offsite else ''} --line {lineage.name} --postgres {version}"
 
 
 def refuse_older_target(target: Target, lineages: Sequence[Lineage], now: datetime, *, offsite: bool) -> None:
-    """Refuse a recovery target that lies in the backups of a previous version among these lineages.
+    """Refuse a recovery target that lies in backups among `lineages` which a major upgrade has set aside.
 
     Raises:
         Refused: the hint has the command that restores it.

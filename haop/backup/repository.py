@@ -263,7 +263,11 @@ class Repository:
         return backup.intact and self.history.has(backup.timeline, backup.end)
 
     def is_standalone(self, backup: Backup) -> bool:
-        """Return whether the WAL after the backup was pruned, while the backup or one of its children is kept."""
+        """Return whether a backup is exempt from pruning, while the WAL right after it is gone and later WAL exists.
+
+        It is exempt if it, or an incremental backup based on it, is marked to be kept, or was the last to be restored
+        by a drill or to pass a restore test.
+        """
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
         kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled or each.passed)
@@ -431,7 +435,7 @@ class Lineage:
 
 
 def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
-    """Parse the output of `offsite.sh list`: the lineages that have backups or WAL, the oldest first."""
+    """Parse the output of `offsite.sh list` into one lineage for each cluster that has backups or WAL, oldest first."""
     sections: list[tuple[list[str], list[str]]] = []
     for text in printed:
         if text.startswith("line "):
@@ -462,9 +466,10 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
 
 
 def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
-    """Return the lineages that may be production.
+    """Return the lineages (each the backups and WAL of one cluster) that have not ended, and so may be production's.
 
-    A lineage has ended if an upgrade has set it aside, or if another was created after its last write.
+    A lineage has ended if an upgrade has set it aside, or if another was created after its last write. If all have
+    ended, the last one is returned.
     """
     return [
         lineage
@@ -478,7 +483,7 @@ def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
 
 
 def likely_production(lineages: Sequence[Lineage]) -> Lineage | None:
-    """Return the oldest lineage if it also has the latest commit, else None.
+    """Return the oldest lineage (the backups and WAL of one cluster) if it also has the latest commit, else None.
 
     Such a lineage has outlived the clusters restored from it.
     """

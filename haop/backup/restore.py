@@ -198,7 +198,7 @@ class _Outage(outage.Outage):
 
 
 def restorable(cluster: Cluster) -> Restorable:
-    """Return the cluster's engine, if it can start from restored data."""
+    """Return the cluster's replication engine; raise `Refused` if it cannot start from restored data."""
     if not isinstance(cluster.engine, Restorable):
         raise Refused(
             "this engine cannot begin with restored data", hint=Hint("restore a table: haop restore --table", "restore")
@@ -219,7 +219,10 @@ def plan_seed(cluster: Cluster) -> str:
 
 
 def seed_standby(cluster: Cluster, node: str, progress: Progress) -> list[str]:
-    """Stage a recovered backup for a standby, and return warnings. On failure the node clones the primary."""
+    """Restore a backup next to a standby's data directory, to be used in place of a clone; return warnings.
+
+    If the restore fails, that is a warning, and the node clones the primary.
+    """
     if not (primary := cluster.engine.observe().primary):
         raise NoPrimary("no primary", hint="haop status")
     # The recovery ends with the last commit, and the primary must still have the WAL after that.

@@ -25,7 +25,7 @@ class Applied(NamedTuple):
 def apply(
     cluster: Cluster, progress: Progress, services: Mapping[str, Service] | None = None, *, is_staged: bool = False
 ) -> Applied:
-    """Make the cluster's configuration the applied one, and create these services for it; by default all.
+    """Install the configuration in `cluster` as the one to run, and create these services for it; by default all.
 
     It never reads `haop.toml` or `.env`: a cluster that was opened with its applied configuration gets that again,
     with only haop's own edits. Nothing is started or restarted. `is_staged`: this command has applied the same

@@ -15,7 +15,9 @@ from haop.system.progress import Progress
 
 
 def for_up(cluster: Cluster, progress: Progress) -> Cluster:
-    """Choose and store where the records and the guard are on this machine, and return the cluster with that choice.
+    """Choose whether a Compose cluster gets a state directory and a container for its guard on this machine.
+
+    Stores the choice, and returns the cluster with it. Any other cluster is returned unchanged.
 
     What did not work at the last `haop up` is tried again.
     """
@@ -24,7 +26,7 @@ def for_up(cluster: Cluster, progress: Progress) -> Cluster:
 
 @contextmanager
 def restored_on_error(project: Project) -> Iterator[None]:
-    """Restore the stored placement if the block fails before the cluster has got a state directory.
+    """Restore the record of where state and guard are, if the block fails before the cluster has a state directory.
 
     Otherwise another command than `haop up` would move its guard.
 
@@ -43,7 +45,9 @@ def restored_on_error(project: Project) -> Iterator[None]:
 
 
 def for_render(cluster: Cluster) -> Cluster:
-    """Store a placement of records and guard that `docker compose up` can start, and return the cluster with it.
+    """Choose where a Compose cluster keeps its state and runs its guard, so that `docker compose up` can start it.
+
+    Stores the choice, and returns the cluster with it.
 
     Only `haop up` moves a guard that has run.
     """
@@ -57,7 +61,10 @@ def for_render(cluster: Cluster) -> Cluster:
 
 
 def store(cluster: Cluster, chosen: Placement) -> Cluster:
-    """Store where the cluster's records and guard are, and return the cluster with that placement."""
+    """Record where the cluster keeps its state and runs its guard, and return the cluster with that choice.
+
+    No file or process is moved.
+    """
     project = cluster.project
     if chosen != placement.read(project.records) or not PLACEMENT.exists(project):
         PLACEMENT.write(project.records, chosen)

@@ -22,7 +22,7 @@ def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
 
 
 def rejoin(cluster: Cluster, node: str, note: EventCallback) -> str:
-    """Make the node a standby again, by a rewind if needed. Return how, and which of its WAL was kept."""
+    """Make the node a standby again, by a rewind if needed; return a text on how, and on any WAL saved from it."""
     with audited(cluster.project, "rejoin", node=node) as outcome:
         decision = cluster.engine.rejoin(node).run(NO_PROGRESS, note)
         outcome.detail = "; ".join(filter(None, (decision, cluster.engine.save_discarded_wal())))
@@ -41,7 +41,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
 
 
 def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | None = None) -> str:
-    """Replace the node's data by a new clone. Return how it became a standby, and which of its WAL was kept.
+    """Replace the node's data by a new clone; return a text on how, and on any WAL saved from it.
 
     Args:
         cluster: the cluster.

@@ -41,12 +41,15 @@ class Rendering:
 
     @property
     def stale(self) -> bool:
-        """Whether a file is outdated."""
+        """Whether a file of `stack/` is missing, or differs from the text that haop renders."""
         return bool(self.diffs)
 
 
 def compare(project: Project, files: Mapping[str, str]) -> Rendering:
-    """Return the changes that writing `files` to `stack/` would make."""
+    """Return a unified diff for each of `files` (texts by name) that is missing from `stack/` or differs there.
+
+    Writes nothing, and ignores the other files of `stack/`.
+    """
     diffs = {}
     for name, wanted in files.items():
         present = _read(project.stack / name)
@@ -65,7 +68,7 @@ def edited(project: Project, changes: Rendering) -> tuple[str, ...]:
 
 
 def check(project: Project, files: Mapping[str, str]) -> Rendering:
-    """Return the changes that writing `files` to `stack/` would make, unless that would overwrite an edit.
+    """Return the diffs that writing `files` to `stack/` would make, or refuse if it would overwrite a manual edit.
 
     Raises:
         Refused: a file was edited by hand.
@@ -116,7 +119,7 @@ def write_stack(cluster: Cluster, progress: Progress, *, is_urgent: bool = False
 
 
 def write(project: Project, files: Mapping[str, str]) -> Rendering:
-    """Write those of `files` that are outdated in `stack/`, and return the changes.
+    """Write each of `files` (texts by name) that is missing from `stack/` or differs there, and return the diffs.
 
     Raises:
         Refused: a file was edited by hand.

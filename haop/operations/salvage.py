@@ -43,13 +43,13 @@ class Segment:
 
 
 def list_folders(project: Project) -> tuple[DiscardedWal, ...]:
-    """Return all folders of discarded WAL, oldest first."""
+    """Return the folders in `.haop/salvage/` with the WAL that rewinds and rebuilds have discarded, oldest first."""
     folders = (path for path in _root(project).glob("[!.]*") if path.is_dir() and not path.is_symlink())
     return tuple(sorted(map(_read_folder, folders), key=lambda kept: (kept.kept_at, kept.name)))
 
 
 def segments(project: Project, since: datetime) -> tuple[Segment, ...]:
-    """Return the WAL segments that were discarded at or after `since`, oldest first."""
+    """Return the saved WAL segments that rewinds and rebuilds have discarded at or after `since`, oldest first."""
     recent = (kept for kept in list_folders(project) if kept.kept_at >= since.replace(microsecond=0))
     return tuple(segment for kept in recent if kept.node for segment in _segments(project, kept, kept.node))
 

@@ -19,7 +19,10 @@ _STREAMING_SECONDS = 60.0
 
 
 def restart_sidecars(cluster: Cluster, names: Sequence[str], progress: Progress) -> None:
-    """Recreate and start these sidecars, one after the other: the engine may need a majority of them."""
+    """Restart these services that are not nodes, recreating outdated ones, and wait until they work again.
+
+    They restart one after the other: the replication engine may need a majority of them.
+    """
     services, engine = cluster.services(), cluster.engine
 
     def problems() -> set[str]:

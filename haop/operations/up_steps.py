@@ -33,7 +33,7 @@ Restart: TypeAlias = Callable[[Cluster, Restarts, Sequence[str]], bool]
 
 
 def refuse(_plan: Sequence[str]) -> bool:
-    """Allow no restart and no removal."""
+    """Return False for every plan: the `consent` callback that allows no restart and no removal."""
     return False
 
 
@@ -246,7 +246,7 @@ def require_unedited_stack(cluster: Cluster) -> None:
 
 
 def ask(cluster: Cluster, consent: Consent, plan: Sequence[str]) -> bool:
-    """Ask for consent to a plan, and return the answer."""
+    """Close haop's idle database sessions, then return whether `consent` agrees to the plan."""
     cluster.accounts.sessions.close_idle()  # the answer may take long
     return consent(plan)
 

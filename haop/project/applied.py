@@ -41,7 +41,10 @@ _KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", ADOPTION.in_project, ORIGINAL_
 
 
 def stage(project: Project, read_applied: Callable[[], Files]) -> None:
-    """Store the project's configuration and certificates, to be applied when the services are next created."""
+    """Write `haop.toml`, `.env` and the certificates to a staging file, without changing what runs.
+
+    They become the cluster's applied configuration when the services are next created.
+    """
     files = {str(path.relative_to(project.root)): path.read_bytes() for path in _paths_for_join(project)}
     if project.is_applied and not _has_authority(project):  # its key must not be lost with the folder's
         previous = read_applied()
@@ -62,14 +65,17 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
 
 
 def as_applied(project: Project) -> Project:
-    """Return the project marked as applied, with the text of its `.env` fixed and no pending edits."""
+    """Return a copy of the project that counts as the configuration which the cluster runs. Writes nothing.
+
+    The copy holds the current text of `.env` in memory, and has no pending edits.
+    """
     return replace(project, is_applied=True, env=project.text(ENV), edits=())
 
 
 def env_path(project: Project) -> Path:
     """Return the path of a file with the project's `.env`, for Compose.
 
-    With edits, it exists once the project is staged.
+    If haop has edited `.env` in memory, the file has that text only after `stage`.
     """
     for folder in (project.root, project.applied):
         if project.env is None or _has_content(folder / ENV, project.env.encode()):
@@ -159,7 +165,7 @@ def version(project: Project) -> str | None:
 
 
 def publish_configuration(project: Project) -> None:
-    """Apply the staged configuration of a cluster that has no state directory."""
+    """Make the files from `stage` the applied configuration in `.haop`; do nothing if there is a state directory."""
     if project.records == project.dot_haop and (files := read_staged(project)):
         publish(project.applied.parent, files_for_guard(files), private=True)
         if project.spec.hosts:

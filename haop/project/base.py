@@ -136,7 +136,7 @@ class Project:
 
     @property
     def applied(self) -> Path:
-        """The folder of the applied `haop.toml`, `.env` and certificates."""
+        """The folder with the copies of `haop.toml`, `.env` and the certificates that the cluster runs with."""
         return APPLIED_CONFIGURATION.path(self.records)
 
     @property
@@ -146,7 +146,7 @@ class Project:
 
     @property
     def stack(self) -> Path:
-        """The folder of the rendered files."""
+        """The folder `stack/`, with the files that haop renders from `haop.toml`."""
         return self.root / STACK
 
     @property
@@ -183,6 +183,7 @@ class Project:
         return max(filter(_drill_time, self.drills.glob("*.json")), default=None)
 
     def last_drill_at(self) -> datetime | None:
+        """Return the time of the newest drill that injected a fault, from the stored reports; None without one."""
         return _drill_time(report) if (report := self.last_drill_report()) else None
 
     def secrets(self, *, exposed: bool = False) -> Secrets:

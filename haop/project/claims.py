@@ -36,7 +36,7 @@ def claim(project: Project, names: Collection[str], *, cloning: bool = False) ->
 
 
 def claimed_services(project: Project) -> frozenset[str]:
-    """Return the names of the services that a running command has claimed."""
+    """Return the services that running commands have locked, so that the guard neither starts nor promotes them."""
     with suppress(FileNotFoundError):
         return frozenset(path.name for path in CLAIM.path(project).parent.iterdir() if locks.holder(path))
     return frozenset()

@@ -13,7 +13,7 @@ _COMMAND_ONLY_WEB_KEYS = ("url", "read_page", "write_page", "health_page")
 
 
 def merge_into_applied(applied: Mapping[str, Any], desired: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of the applied `haop.toml` in which the command-only keys have their desired values.
+    """Return a copy of `applied` with the values of `desired` for the keys of `haop.toml` that no service reads.
 
     Both arguments are parsed TOML. `desired` is not validated, so the result may be invalid. A command-only key that
     `desired` lacks is removed.

@@ -15,7 +15,7 @@ _LOG = logging.getLogger(__name__)
 
 
 def save_edits(project: Project) -> None:
-    """Write the project's pending edits to the files in the project folder.
+    """Write the edits that haop has made in memory to the project folder's `haop.toml` and `.env`.
 
     Their other lines stay, whether or not they are applied.
     """

@@ -35,6 +35,7 @@ class Secrets:
 
     @property
     def admin_password(self) -> str:
+        """The password of the superuser that haop logs in as."""
         return self.values.get(ADMIN_KEY) or self.postgres_password
 
     @property

@@ -5,7 +5,7 @@ from haop.state.core.configuration import DATA_VERSION
 
 
 def read(project: Project) -> int | None:
-    """Return the recorded major version of the data, or None if it is unknown."""
+    """Return the data's PostgreSQL major version from haop's record, not from `PG_VERSION`; None if it is unknown."""
     return DATA_VERSION.read_if_intact(project)
 
 

@@ -29,10 +29,10 @@ _holds_until_primary: dict[Path, ExitStack] = {}  # by project
 
 
 def create_lock_files(project: Project) -> None:
-    """Create the lock files now: later the disk may be full.
+    """Create the lock files with which commands and the guard exclude each other, before the disk can fill up.
 
     Raises:
-        OSError: it cannot be created.
+        OSError: a file cannot be created.
     """
     path = ACTING.path(project)
     state_file.make_folder(path.parent)
@@ -42,9 +42,10 @@ def create_lock_files(project: Project) -> None:
 
 @contextmanager
 def guard_may_act(project: Project) -> Iterator[bool]:
-    """Try to take the right to move the primary for the guard, and yield whether the guard may act now.
+    """Try to take the lock for changing the primary, without waiting; yield whether the guard has got the lock.
 
-    While the guard has that right, no command moves the primary.
+    The guard does not get it while another process or thread waits for it, or the state directory is lost. While the
+    guard has it, no command stops, starts or switches the primary.
     """
     if locks.holder(QUEUE_LOCK.path(project)) or project.is_state_directory_lost:
         yield False
@@ -55,10 +56,10 @@ def guard_may_act(project: Project) -> Iterator[bool]:
 
 @contextmanager
 def acquire_for_guard(project: Project, seconds: float) -> Iterator[None]:
-    """Take the right to move the primary for another thread of the guard, after the current action or command.
+    """Wait for the lock for changing the primary, and hold it during the context, for another thread of the guard.
 
     Raises:
-        DeadlineExceeded: that did not end within so many seconds.
+        DeadlineExceeded: the guard's current action, or a command, did not end within so many seconds.
     """
     waiting_for = "a command of haop, or the guard's present action, to end"
     with _acquire_queued(project, ACTING.path(project), {"command": _GUARD}, seconds, waiting_for):
@@ -166,7 +167,7 @@ def idle_reason(project: Project) -> str | None:
 
 
 def holding_command(project: Project) -> str | None:
-    """Return the name of the running command that has the right to move the primary, or None."""
+    """Return the name of the command that holds the lock for changing the primary; None if no command does."""
     record = holder(project)
     return str(record.get("command")) if record and record.get("command") != _GUARD else None
 
@@ -185,22 +186,25 @@ def will_act(project: Project) -> bool:
 
 
 def end_guard(project: Project) -> None:
-    """Ask a guard that is a process of this machine to exit. Does not wait: the caller holds it."""
+    """Send SIGTERM to the guard if it is a process of this machine, without waiting for its exit.
+
+    The caller must be inside `hold`, so that the guard does not act meanwhile.
+    """
     if record := locks.holder(lock_file(project)):
         pids.send_signal(record["pid"], record.get("process"), signal.SIGTERM)
 
 
 def holder(project: Project) -> Mapping[str, Any] | None:
-    """Return the lock record of the guard or command that has the right to move the primary, or None."""
+    """Return the record of the guard or command that holds the lock for changing the primary, or None."""
     return locks.holder(ACTING.path(project))
 
 
 def pause(project: Project, seconds: float | None, why: str) -> Pause:
-    """Pause the guard for so many seconds; None: indefinitely.
+    """Record a pause of the guard, and so of automatic failover, for so many seconds; None: indefinitely.
 
-    During a stop, a timed pause is kept for `resume_after_stop`: at its end the guard would start the nodes. A stop
-    ends an indefinite one, so that a forgotten pause cannot leave the cluster without failover after `haop down` and
-    `haop up`.
+    While the cluster is stopped on purpose, a timed pause is set aside for `resume_after_stop`: at its end the guard
+    would start the nodes. A stop ends an indefinite pause, so that a forgotten one cannot leave the cluster without
+    failover after `haop down` and `haop up`.
     """
     now = current_moment()
     new_pause = Pause(
@@ -274,7 +278,7 @@ def current_pause(project: Project, now: Moment | None = None) -> Pause | None:
 
 
 def down_since(project: Project) -> datetime | None:
-    """Return when the cluster was stopped on purpose; None if it has been started again."""
+    """Return since when the cluster is stopped on purpose, according to the guard's stored pause; else None."""
     pause = current_pause(project)
     return datetime.fromisoformat(pause.at) if pause and pause.is_for_stop else None
 

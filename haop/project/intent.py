@@ -13,7 +13,10 @@ from haop.system.clock import SYSTEM_CLOCK
 
 
 def begin(project: Project, action: str, node: str) -> Intent:
-    """Record the operation and its primary, before anything is changed."""
+    """Record that this process begins an operation on the primary `node`, and return the record.
+
+    Call it before anything is changed, so that `haop up` can complete or undo an interrupted operation.
+    """
     at, pid = SYSTEM_CLOCK.now().isoformat(timespec="milliseconds"), os.getpid()
     intent = Intent(action=action, node=node, at=at, pid=pid, process=pids.identity(pid))
     write(project, intent)
@@ -21,12 +24,12 @@ def begin(project: Project, action: str, node: str) -> Intent:
 
 
 def write(project: Project, intent: Intent) -> None:
-    """Write the intent record atomically."""
+    """Replace the record of the operation in progress on the primary, atomically."""
     INTENT.write(project, intent)
 
 
 def reserve(project: Project) -> None:
-    """Reserve disk space for a record, in case the disk fills up.
+    """Reserve disk space for the record of an operation on the primary, in case the disk fills up.
 
     Raises:
         OSError: the disk is already full.
@@ -52,11 +55,11 @@ def is_running(project: Project, intent: Intent) -> bool:
 
 
 def drill_started_at(project: Project) -> str | None:
-    """Return the start time of the drill in progress; None if there is none."""
+    """Return the recorded start time of a drill that is running or was interrupted; None if there is none."""
     begun = read(project)
     return begun.at if begun and begun.is_drill else None
 
 
 def clear(project: Project) -> None:
-    """Remove the intent record, once the operation is complete or undone."""
+    """Remove the record of the operation on the primary. Call it once the operation is complete or undone."""
     INTENT.remove(project)

@@ -24,7 +24,7 @@ from haop.state.record import Damaged
 
 
 def load(start: Path) -> Project:
-    """Open the project around `start` with the applied configuration, or the desired one if it has never run.
+    """Open the project around `start` with the configuration last applied; if it never ran, with the folder's files.
 
     Raises:
         BadConfiguration: the folder's file is needed, and is not valid.
@@ -90,7 +90,11 @@ def with_edits(project: Project, *edits: Edit) -> Project:
 
 
 def with_rebuilt_spec(project: Project) -> Project:
-    """Return the project with its `spec` rebuilt from its `haop.toml`, its placement and its role as a follower."""
+    """Return the project with its `spec` parsed again from its text of `haop.toml`.
+
+    The result also reflects `project.placement` (where the records and the guard are on this machine), and whether the
+    cluster is recorded as the follower of another machine.
+    """
     path = project.source / CONFIG
     document = _parse_toml(path, project.config)
     spec = _build_spec(path, document, project.placement)

@@ -87,7 +87,7 @@ class Holder:
 
     @property
     def way_out(self) -> str:
-        """The hint for a command that is suspended, as by Ctrl-Z."""
+        """The hint on how to resume or kill the lock's holder, for a command that is suspended, as by Ctrl-Z."""
         return Hint(
             f"`haop {self.command}` is suspended; in its terminal: fg; or end it: kill -9 {self.pid}, then: haop up",
             "up",

@@ -21,7 +21,7 @@ _LOG = logging.getLogger(__name__)
 
 
 def read(project: Project) -> list[Loss]:
-    """Return the losses that no operator has acknowledged, the oldest first.
+    """Return the locally recorded losses of commits that await `haop acknowledge`, the oldest first.
 
     Raises:
         HaopError: the record is damaged.
@@ -33,7 +33,9 @@ def read(project: Project) -> list[Loss]:
 
 
 def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
-    """Return the unacknowledged losses, over several hosts after merging the local record with etcd's.
+    """Return the losses of commits that await `haop acknowledge`, after syncing the local record with etcd's.
+
+    On one machine, or while etcd does not answer, only the local record is read.
 
     The members of etcd at the addresses `silent` are not asked.
 
@@ -66,7 +68,7 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
 
 
 def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding]:
-    """Yield an error finding for each unacknowledged loss.
+    """Yield an error finding for each recorded loss of commits that awaits `haop acknowledge`.
 
     The findings name no node, so that they block no switchover. `silent` has the addresses of hosts that do not answer.
     """
@@ -80,7 +82,10 @@ def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding
 
 
 def add(project: Project, loss: Loss) -> None:
-    """Store a loss, once if it is noticed twice. An error is only logged: it must not prevent a promotion."""
+    """Add a loss of commits to the local record, merged with the losses whose WAL ranges overlap it.
+
+    An error is only logged: it must not prevent a promotion.
+    """
     try:
         with _locked(project):
             known = read(project)
@@ -94,13 +99,19 @@ def add(project: Project, loss: Loss) -> None:
 
 
 def withdraw_unmeasured(project: Project, node: str) -> None:
-    """Forget a node's losses of unknown extent, once the node has reported how far its WAL reaches."""
+    """Remove a node's losses of commits that have no end LSN from the local record.
+
+    Call it once the node has reported how far its WAL reaches.
+    """
     with _locked(project):
         OPEN_LOSSES.write(project, [each for each in read(project) if each.node != node or each.end is not None])
 
 
 def add_reported(project: Project, loss: Loss) -> None:
-    """Store a loss as a node has reported it to etcd. `add` could merge it, and so change its identity."""
+    """Add a loss of commits that a node has reported to etcd to the local record, unchanged and only once.
+
+    `add` could merge it with another loss, and so change its identity.
+    """
     with _locked(project):
         known = read(project)
         if all(each.identity != loss.identity for each in known):
@@ -108,7 +119,7 @@ def add_reported(project: Project, loss: Loss) -> None:
 
 
 def acknowledge(project: Project) -> list[Loss]:
-    """Record each open loss in the audit trail, then forget it. Returns them.
+    """Move each recorded loss of commits into the audit trail, which ends its finding; return those losses.
 
     Raises:
         HaopError: over hosts, etcd has no quorum.
@@ -136,7 +147,7 @@ def _close_in_etcd(project: Project, loss: Loss) -> None:
 
 
 def reserve(project: Project) -> None:
-    """Reserve disk space for the record, if there is any: the disk may be full when it is needed."""
+    """Try to reserve disk space for the record of lost commits: the disk may be full when the record is needed."""
     with suppress(OSError), _locked(project):
         OPEN_LOSSES.reserve(project)
 

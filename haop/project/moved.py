@@ -17,34 +17,37 @@ SOURCE_NODE = "elsewhere"  # the node name that stands for the source cluster's 
 
 
 def set_departure(project: Project, departure: Departure | None) -> None:
-    """Record that the cluster has moved, so that commands refuse to start it; None removes the record."""
+    """Record that `haop move` has replaced this cluster by a new one, so that commands refuse to start this one.
+
+    None removes the record.
+    """
     DEPARTURE.write(project, departure)
 
 
 def departure(project: Project) -> Departure | None:
-    """Return the record of the cluster's move; None if it has not moved."""
+    """Return the record of where `haop move` has taken this cluster's data; None without such a record."""
     found = DEPARTURE.read(project)
     return replace(found, to=_locate_other_folder(project, found.to)) if found else None
 
 
 def set_arrival(project: Project, arrival: Arrival | None) -> None:
-    """Record that the cluster is the destination of an unfinished move; None removes the record."""
+    """Record that the cluster is the destination of an unfinished `haop move`; None removes the record."""
     ARRIVAL.write(project, arrival)
 
 
 def arrival(project: Project) -> Arrival | None:
-    """Return the record of the cluster's source; None unless the cluster is the destination of an unfinished move."""
+    """Return the record of the source cluster while a `haop move` to this cluster is unfinished; else None."""
     found = ARRIVAL.read(project)
     return replace(found, origin=_locate_other_folder(project, found.origin)) if found else None
 
 
 def is_arriving(root: Path) -> bool:
-    """Return whether the cluster in the folder `root` is the destination of an unfinished move."""
+    """Return whether the cluster in the folder `root` is recorded as the destination of an unfinished `haop move`."""
     return ARRIVAL.exists(folders_of(root))
 
 
 def source_primary(project: Project) -> Endpoint | None:
-    """Return the address of the source cluster's primary; None unless a move to this cluster is unfinished."""
+    """Return the recorded address of the source's primary during a `haop move` to this cluster, or None."""
     found = arrival(project)
     return Endpoint(found.host, found.port) if found else None
 

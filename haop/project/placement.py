@@ -30,9 +30,10 @@ class PlacementFailed(HaopError):
 
 
 def read(folder: Path) -> Placement:
-    """Return the placement that is stored in a folder, or the default.
+    """Return the stored choice of whether a cluster has a state directory, and runs its guard as a Compose service.
 
-    A cluster that an earlier release has started has no stored placement, and no state directory.
+    The result also has Docker's socket and cgroup driver. Without a record in `folder`, the default is to have both;
+    but a cluster that an earlier release has started has neither.
     """
     if stored := PLACEMENT.read_if_intact(folder):
         return stored

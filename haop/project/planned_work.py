@@ -18,13 +18,20 @@ _VALID_SECONDS = 45.0  # for a restart of the guard, or for the start of the pri
 
 
 def write(records: Path, work: str | None) -> None:
-    """Record or renew the operator's current work, for the link to report; None removes the record."""
+    """Write or renew the note that names the haop command or deliberate stop in progress; None removes the note.
+
+    The service `link` reports it to the paired machine, which then does not take the outage for a failure. An error in
+    writing is ignored.
+    """
     with suppress(OSError):  # then the work raises alerts
         PLANNED_WORK.write(records, work or None)
 
 
 def read(records: Path) -> str | None:
-    """Return the operator's recorded work; None if there is no record or it has expired."""
+    """Return the name of the haop command or deliberate stop in progress on this machine, from the guard's note.
+
+    Returns None if there is no readable note, or if the guard has not renewed it in time.
+    """
     with suppress(OSError, ValueError):
         if abs(time.time() - PLANNED_WORK.path(records).stat().st_mtime) < _VALID_SECONDS:
             return PLANNED_WORK.read(records)
@@ -32,14 +39,16 @@ def read(records: Path) -> str | None:
 
 
 def running_command(project: Project) -> str | None:
+    """Return the name of the haop command that holds the project's lock now, or None."""
     record = locks.command_record(project)
     return record.get("command") if record else None
 
 
 def promotion_within(project: Project, span: timedelta) -> datetime | None:
-    """Return when this machine was last promoted; None unless that was within the last `span`.
+    """Return when `haop promote` last succeeded here, according to the audit trail; None unless within `span`.
 
-    Before that, backups and drills were the other machine's work.
+    It is also None without a link to a second machine. Before the promotion, backups and drills were the other
+    machine's work.
     """
     if project.spec.has_link:
         now = SYSTEM_CLOCK.now()

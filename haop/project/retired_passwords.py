@@ -7,16 +7,17 @@ from haop.state.core.passwords import RETIRED_PASSWORDS
 
 
 def read(project: Project) -> dict[str, str]:
-    """Return the retired passwords by role."""
+    """Return the recorded passwords, by role, that `.env` had at a promotion but the other machine had replaced."""
     return RETIRED_PASSWORDS.read(project) or {}
 
 
 def write(project: Project, passwords: Mapping[str, str]) -> None:
+    """Replace the record of the passwords, by role, that the other machine had replaced and haop must not set again."""
     if passwords != read(project):
         RETIRED_PASSWORDS.write(project, dict(passwords))
 
 
 def without_retired(project: Project, passwords: Mapping[str, str]) -> dict[str, str]:
-    """Return the given passwords by role without the retired passwords, which must not be set."""
+    """Return `passwords` without those recorded as replaced on the other machine, which haop must not set again."""
     retired = read(project)
     return {role: password for role, password in passwords.items() if retired.get(role) != password}

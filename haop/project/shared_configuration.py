@@ -27,7 +27,7 @@ class SharedConfiguration:
     env_signature: str
 
     def env_in(self, project: Project) -> str | None:
-        """Return the text of the applied `.env` if the project or its folder has it, and otherwise None."""
+        """Return the text of the project's or its folder's `.env`, whichever fits the signature in etcd; else None."""
         texts = [project.text(ENV)]
         with suppress(OSError, ValueError):
             texts.append(reading.read_bytes(project.root / ENV).decode())

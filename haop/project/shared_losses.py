@@ -36,7 +36,7 @@ class SharedLosses:
 
 
 def read(project: Project, silent: Collection[str] = ()) -> SharedLosses:
-    """Read the losses from etcd, without asking the members at the addresses `silent`."""
+    """Read the recorded losses of commits from etcd, without asking the members at the addresses `silent`."""
     members = [member for member in client.members(project.spec) if member.host not in silent]
     keys = (_etcd_prefix(project, kind) for kind in ("open", "closed", "covered"))
     found, closed, covered = ([*map(json.loads, each)] for each in client.read_journal(members, project.tls, *keys))
@@ -44,17 +44,20 @@ def read(project: Project, silent: Collection[str] = ()) -> SharedLosses:
 
 
 def add(project: Project, loss: Identity, fields: Mapping[str, Any]) -> None:
-    """Record an unacknowledged loss in etcd; `fields` are the fields of its `Loss`."""
+    """Record in etcd a loss of commits that awaits `haop acknowledge`; `fields` are the fields of its `Loss`."""
     _put(project, "open", loss, fields)
 
 
 def mark_acknowledged(project: Project, loss: Identity) -> None:
-    """Mark a loss as acknowledged in etcd."""
+    """Record in etcd that an operator has acknowledged a loss of commits."""
     _put(project, "closed", loss, loss)
 
 
 def mark_fork_reported(project: Project, fork: Fork) -> None:
-    """Record that a promotion has reported the loss at this fork."""
+    """Record in etcd that a promotion has reported the commits lost at this timeline fork.
+
+    WAL that a node later discards from there then counts as no further loss.
+    """
     where = fork.timeline, fork.at.position
     _put(project, "covered", where, where)
 

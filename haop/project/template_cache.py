@@ -21,9 +21,11 @@ class TemplateCache(jinja2.FileSystemBytecodeCache):
         super().__init__(str(folder), f"template-%s.haop-{__version__}.jinja-{jinja2.__version__}")
 
     def load_bytecode(self, bucket: Bucket) -> None:
+        """Load a compiled Jinja template into `bucket`, ignoring a cache that is damaged or unreadable."""
         with suppress(Exception):  # a damaged pickle may raise any error
             super().load_bytecode(bucket)
 
     def dump_bytecode(self, bucket: Bucket) -> None:
+        """Store a compiled Jinja template, ignoring a cache that cannot be written."""
         with suppress(OSError):  # the installation is read-only, or has no bytecode
             super().dump_bytecode(bucket)

@@ -32,6 +32,7 @@ class Statement:
         return len(self.keys) > len(self.table)
 
     def is_within(self, keys: Keys) -> bool:
+        """Return whether the statement's full key path begins with `keys`."""
         return self.keys[: len(keys)] == keys
 
 
@@ -93,6 +94,7 @@ def header(keys: Keys) -> str:
 
 
 def assignment(keys: Keys, value: object) -> str:
+    """Return the TOML text `a.b = value` for a key path, without a line end."""
     return f"{_dotted_key(keys)} = {_inline_item(value).as_string()}"
 
 

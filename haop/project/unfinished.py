@@ -28,6 +28,7 @@ class Unfinished:
     includes_up: bool = False  # its command does what `haop up` does, which is allowed but would not complete it
 
     def allows(self, command: str, *, changing: bool) -> bool:
+        """Return whether a command may run while this operation is unfinished; `changing`: it changes the cluster."""
         is_open = not self.own_commands or (self.allows_reading and not changing)
         return is_open or command in ALWAYS_ALLOWED or command in self.own_commands
 
@@ -45,7 +46,7 @@ def find(project: Project) -> Iterator[Unfinished]:
 
 
 def require_allowed(project: Project, command: str, *, changing: bool = False) -> None:
-    """Refuse a command that unfinished work does not allow.
+    """Refuse a command that must not run until an interrupted or running operation, such as `haop move`, is complete.
 
     Raises:
         Refused: names the command that completes the work, or the process that is still at it.

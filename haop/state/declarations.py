@@ -13,7 +13,7 @@ from haop.state.record import Deleted, Entry, Kind, Where
 
 @cache
 def entries() -> tuple[Entry, ...]:
-    """Return every declared entry, sorted by its path."""
+    """Return the declarations of all files, folders, locks and sockets that haop stores, sorted by path."""
     modules = [import_module(each.name) for each in pkgutil.iter_modules(core.__path__, f"{core.__name__}.")]
     values = (value for module in (*modules, *features.feature_modules("records")) for value in vars(module).values())
     return tuple(sorted({value for value in values if isinstance(value, Entry)}, key=lambda entry: entry.name))
@@ -32,7 +32,7 @@ def matcher(chosen: Iterable[Entry]) -> Callable[[str], bool]:
 
 
 def delete(where: Where, occasion: Deleted) -> None:
-    """Delete the entries that are declared to end on this occasion."""
+    """Delete the stored files and folders whose declarations have `deleted=occasion`."""
     for entry in entries():
         if entry.deleted is occasion:
             entry.remove(where)

@@ -41,7 +41,10 @@ def cluster_name(state_directory: Path) -> str | None:
 
 
 def attach_mirror(state_directory: Path, find: Callable[[], Path | None]) -> None:
-    """Let this process copy the records that it writes to the folder that `find` returns, as they are declared."""
+    """Make this process copy its later writes in the state directory to a second folder, which `find` returns.
+
+    The declaration of each file says whether it is copied, and whether the copy is flushed.
+    """
     shared = [entry for entry in declarations.entries() if entry.location is not Location.PROJECT]
     is_left_out = declarations.matcher(entry for entry in shared if not entry.is_mirrored)
     is_volatile = declarations.matcher(entry for entry in shared if not entry.durable)

@@ -99,9 +99,10 @@ class Mirror:
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
-        """Keep the folder from being refilled while a command runs, and update the mirror before and after.
+        """Keep the state directory from being restored from its mirror during the context, in which a command runs.
 
-        The command's own locks are lost with the folder, so a refill waits for this lock on the mirror.
+        The mirror is updated before and after. The command's own locks are lost with the state directory, so the
+        restore waits for this lock on the mirror.
         """
         self.catch_up()
         with ExitStack() as opened:

@@ -96,10 +96,12 @@ class Entry:
 
     @property
     def is_mirrored(self) -> bool:
+        """Whether the entry belongs in the mirror, the copy from which a lost state directory is restored."""
         return self.mirrored and self._is_shared_content
 
     @property
     def is_moved(self) -> bool:
+        """Whether haop moves the entry from `.haop` into a new state directory, and back when that is deleted."""
         return self.moved and self._is_shared_content
 
     @property
@@ -120,6 +122,7 @@ class Entry:
         return (where.dot_haop if self.location is Location.PROJECT else where.records) / self.name
 
     def exists(self, where: Where) -> bool:
+        """Return whether the declared file or folder is on disk, for a project or below a folder; it is not read."""
         return self.path(where).exists()
 
     def remove(self, where: Where) -> None:

@@ -74,7 +74,10 @@ class Interpreter:
         self._deleted_types = 0
 
     def run(self, records: Sequence[Record]) -> bool:
-        """Fill `effects` from a transaction's records, and return whether it may have changed a table."""
+        """Interpret a transaction's WAL records, and return whether the transaction may have changed a table.
+
+        What it did goes into the `Effects` that the constructor got.
+        """
         effects = self._effects
         for index, record in enumerate(records):
             if record.catalog != SystemCatalog.ATTRIBUTE:

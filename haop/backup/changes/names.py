@@ -107,7 +107,7 @@ def _parse_entry(words: Sequence[str]) -> Entry:
 
 
 def merged(lists: Iterable[NameList]) -> list[Entry]:
-    """Return the entries that result from applying these lists of names in order."""
+    """Return the databases, schemas and tables that result from applying these full or partial snapshots in order."""
     entries: dict[Key, Entry] = {}
     for each in lists:
         if each.is_whole:

@@ -43,9 +43,10 @@ class Reading:
         self._rest = b""
 
     def run(self, service: BackupService, settings: Sequence[str], advance: Callable[[Lsn], None]) -> None:
-        """Read the WAL through the backup service, and report each position reached to `advance`.
+        """Read the archived WAL through the backup service, and collect what it shows in this object.
 
-        Raises `HaopError` if the script fails.
+        The results are in `transactions` and `catalogs`, and the row counts in the file `rows`. `advance` gets each LSN
+        reached, to show progress. Raises `HaopError` if the script fails or stops early.
         """
 
         def receive(chunk: bytes) -> None:
@@ -119,7 +120,7 @@ class Reading:
                 self.transactions.append(effects)
 
     def learn_lists(self, position: float) -> None:
-        """Apply the lists of names up to a WAL position to the tracked system catalogs.
+        """Add the recorded snapshots of database, schema and table names up to a WAL position to `catalogs`.
 
         All commits before that position must have been read.
         """

@@ -14,7 +14,7 @@ from haop.model.lsn import Lsn
 
 
 def lists_from(lists: Sequence[NameList], history: History, lowest: int, position: int) -> tuple[int, list[NameList]]:
-    """Return the last WAL position at which all table names are known, and the lists of names from there on.
+    """Return the last WAL position at which all table names are known, and the snapshots of names from there on.
 
     The position is between `lowest` and `position`.
     """

@@ -84,9 +84,9 @@ class DatabaseCatalogs:
         self._uncertain.append((catalog, position, row, locked))
 
     def learn(self, entry: Entry, position: int) -> None:
-        """Record the name in a list's entry, and give its OID to the catalog rows at its ctids.
+        """Remember an object's name from a snapshot of names, and give its OID to the catalog rows at its ctids.
 
-        A commit just before the list may have outdated it.
+        A commit just before the snapshot may have outdated the entry.
         """
         versions = [self._identify(entry, ctid, xmin) for ctid, xmin in entry.versions]
         if entry.catalog is SystemCatalog.ATTRIBUTE:
@@ -130,13 +130,13 @@ class DatabaseCatalogs:
         return self.files.get(file) or Row(None if self.is_table(file) is None else file)
 
     def is_listed_before(self, position: int) -> bool:
-        """Return whether a list of names was recorded at or before a WAL position."""
+        """Return whether a snapshot of the database's table names was recorded at or before a WAL position."""
         return bool(self.listed) and self.listed[0] <= position
 
     def is_listed_after(self, position: int, catalog: int | None = None) -> bool:
-        """Return whether a list of names was recorded after a WAL position.
+        """Return whether a snapshot of the database's table names was recorded after a WAL position.
 
-        With `catalog`, the list must have that system catalog's ctids as they were at the position.
+        With `catalog`, the snapshot must have that system catalog's ctids as they were at the position.
         """
         at = bisect_right(self.listed, position)
         return at < len(self.listed) and not _any_between(self._rewrites[catalog or 0], position, self.listed[at])
@@ -180,7 +180,7 @@ class DatabaseCatalogs:
         return self._unchanged(catalog, oid, position, self._breaks.get((catalog, oid), ()))
 
     def last_listed(self, catalog: int, oid: int, position: int) -> Entry | None:
-        """Return an object's last entry in the lists of names up to a WAL position; None if it has none."""
+        """Return an object's last entry in the snapshots of names up to a WAL position; None if it has none."""
         return next((entry for at, entry in self._around(catalog, oid, position) if at <= position), None)
 
     def ancestry(self, oid: int, position: int) -> list[int]:

@@ -64,6 +64,7 @@ class Item:
 
     @property
     def former_name(self) -> str:
+        """The object's `schema.name` in the backup, before it was restored into a new schema."""
         return format_table_name((self.home, self.name))
 
 
@@ -122,6 +123,7 @@ class Manifest:
 
     @classmethod
     def parse(cls, text: bytes) -> "Manifest":
+        """Parse the JSON that describes the objects in a dump of restored tables."""
         found = json.loads(text)
         found["objects"] = [
             Item(**{**each, "arguments": tuple(map(Argument._make, each["arguments"]))}) for each in found["objects"]

@@ -37,9 +37,10 @@ def is_applied_volume(name: str) -> bool:
 
 
 def write(project: Project, services: Mapping[str, Service], hba: str = "") -> None:
-    """Write the secret files of `services`, and the bundle with the configuration and secrets of all services.
+    """Write the secret files of `services`, and the tar file with the configuration and secrets of all services.
 
-    In the bundle, the text `hba` precedes the rules of `pg_hba.conf`.
+    No volume changes until the one-shot service `haop_apply` unpacks that file, the bundle. In it, the text `hba`
+    precedes the rules of `pg_hba.conf`.
     """
     state_file.make_folder(SECRETS_FOLDER.path(project.dot_haop), mode=0o700)
     for service in services.values():
@@ -63,7 +64,7 @@ def write(project: Project, services: Mapping[str, Service], hba: str = "") -> N
 
 
 def is_written(project: Project) -> bool:
-    """Return whether the bundle and the file of its environment variables exist."""
+    """Return whether both inputs of the service `haop_apply` exist: the configuration's tar file, and its variables."""
     return BUNDLE.exists(project) and BUNDLE_VARIABLES.exists(project)
 
 

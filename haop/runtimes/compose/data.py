@@ -31,10 +31,12 @@ class ContainerData:
         return self._containers.files.read(name, self._stack.data / path)
 
     def read_chunks(self, name: str, path: PurePosixPath, offset: int) -> Generator[bytes, None, None]:
+        """Yield the content of a file in a node's data directory in pieces, from the byte `offset` on."""
         self._ensure_access(name)
         return self._containers.files.read_chunks(name, self._stack.data / path, offset)
 
     def has_file(self, name: str, path: PurePosixPath) -> bool:
+        """Return whether a file exists at `path` within a node's data directory."""
         self._ensure_access(name)
         return self._containers.files.size(name, self._stack.data / path) is not None
 
@@ -57,13 +59,16 @@ class ContainerData:
             self._containers.execute(to, "rm", "-rf", str(self._shared))
 
     def collect(self, name: str, into: Path) -> Sequence[str]:
-        """Copy the WAL that was kept next to a node's data directory into a folder, and return the names."""
+        """Copy the WAL that a node has saved before a rewind or clone from its volume into the folder `into`.
+
+        Returns the names of the folders of WAL; none if the node has no container.
+        """
         if not self._containers.inspect(name):
             return ()
         return kept_wal.collect_from_container(self._containers, name, self._kept, into)
 
     def discard(self, name: str, kept: Sequence[str]) -> None:
-        """Remove the named WAL that was kept next to a node's data directory, if its container is running."""
+        """Delete the named folders of WAL that a node has saved before a rewind or clone, if its container runs."""
         kept_wal.discard_in_container(self._containers, name, self._kept, kept)
 
     def fence(self, name: str, *, damaged: bool = False) -> None:
@@ -109,4 +114,5 @@ class ContainerData:
         return bool(self._containers.inspect(name)) and fence_marker.is_rebuild(self._stack.fence.read_marker(name))
 
     def cancel_rebuild(self, name: str) -> None:
+        """Restore a node's fence marker from before a rebuild, unless the clone has already replaced the data."""
         self._stack.fence.cancel_rebuild(name)

@@ -102,7 +102,10 @@ class ContainerFence:
         return found is not None and found["State"]["Running"] and not found["State"]["Restarting"]
 
     def enforce(self, name: str) -> str | None:
-        """Kill any server on a fenced node's data and seal the data; return the server's description, or None."""
+        """Kill any server on a fenced node's data, and make PostgreSQL refuse to start on them.
+
+        Returns the description of the killed server, or None.
+        """
         if not self._is_sealed(name):
             return None
         if self._is_dead(name):

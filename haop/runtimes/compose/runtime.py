@@ -151,6 +151,7 @@ class ComposeRuntime(Runtime):
 
     @cached_property
     def data(self) -> ContainerData:
+        """The access to the nodes' data directories and fence markers, through Docker."""
         return ContainerData(self.stack)
 
     @property
@@ -214,11 +215,14 @@ class ComposeRuntime(Runtime):
         preflight.check_running(self._spec, self.stack.containers)
 
     def provide(self, services: Mapping[str, Service]) -> None:
-        """Write the bundle of configuration and secrets that the next `docker compose up` applies."""
+        """Write the tar file of configuration and secrets that the next `docker compose up` unpacks into volumes."""
         bundle.write(self.stack.project, services)
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
-        """Pull or build images, create networks, volumes and containers, and apply their files."""
+        """Pull or build images, create networks, volumes and containers, and copy the configuration into the volumes.
+
+        Returns the running services that are outdated, and so need a restart.
+        """
         docker_resources.restore_images(self.stack, services, step)
         outdated = self.stack.creator.create_all(services, self._networks.names, step)
         docker_resources.restore_networks(self.stack, services, self._networks.names)
@@ -274,6 +278,7 @@ class ComposeRuntime(Runtime):
         self.stack.creator.start_placeholders()
 
     def needs_restart_for_secrets(self, service: Service) -> bool:
+        """Return whether a running service reads its secrets only at its start, and they have changed since."""
         found = self.stack.containers.inspect(service.name)
         return bool(
             found and found["State"]["Running"] and self.stack.creator.needs_restart_for_secrets(service, found)
@@ -308,9 +313,11 @@ class ComposeRuntime(Runtime):
         return second_route.accepts_session(self.stack.containers, self._spec.name, name, host, others)
 
     def run_script(self, service: Service, *arguments: str) -> str:
+        """Run a service's script in its running container with `docker exec`, and return the output."""
         return scripts.run_script(self.stack.containers, service, *arguments)
 
     def stream_script(self, service: Service, arguments: Sequence[str], receive: Callable[[bytes], None]) -> None:
+        """Run a service's script in its running container, and pass the output to `receive` as it arrives."""
         scripts.run_script(self.stack.containers, service, *arguments, receive=receive)
 
     def run_isolated(
@@ -495,11 +502,13 @@ class ComposeRuntime(Runtime):
             self.stack.containers.pause(name)
 
     def resume(self, name: str) -> None:
+        """Unpause a service's container if it is paused; a stopped container is not started."""
         found = self.stack.containers.inspect(name)  # `state` reads files, which fails once a mounted file has moved
         if found and found["State"]["Paused"]:
             self.stack.containers.unpause(name)
 
     def containers(self, name: str) -> Containers:
+        """Return the access to all containers of the stack through Docker's API; it is the same for every `name`."""
         return self.stack.containers
 
     def cut(self, name: str, *, clients: bool = True) -> None:
@@ -535,6 +544,10 @@ class ComposeRuntime(Runtime):
         return self.stack.containers.is_frozen(name)
 
     def still_runs(self, name: str) -> bool:
+        """Return whether the container's init process from the last inspection still exists, without asking Docker.
+
+        It is False if the containers' processes are not visible to this kernel.
+        """
         return self.stack.containers.init_process_runs(name)
 
     def unexpected_exits(self) -> Sequence[LastExit]:

@@ -59,7 +59,7 @@ class ContainerCreator:
         self.follows_tag = False  # only for `haop upgrade`, which has compared the collations
 
     def create_all(self, services: Mapping[str, Service], networks: Sequence[str], step: Step) -> Sequence[str]:
-        """Create missing containers, recreate outdated stopped ones, and apply the bundle.
+        """Create missing containers, recreate outdated stopped ones, and copy configuration and secrets into volumes.
 
         Returns:
             The outdated services that are running.
@@ -115,7 +115,10 @@ class ContainerCreator:
         return {name: found for name, found in inspected.items() if found and found["State"]["Running"]}
 
     def apply_hba(self, first_line: str) -> None:
-        """Apply the bundle again, with this text before the rules of `pg_hba.conf`."""
+        """Rewrite the nodes' `pg_hba.conf` with `first_line` before its rules; "" removes an earlier such line.
+
+        This copies all configuration and secrets into the volumes again. The caller must reload PostgreSQL.
+        """
         bundle.write(self._project, {}, first_line)
         self._containers.remove(APPLY)
         self._apply()
@@ -371,10 +374,12 @@ class Stack:
 
     @cached_property
     def fence(self) -> ContainerFence:
+        """The object that fences this stack's nodes; reading the property fences nothing."""
         return ContainerFence(self.containers, self.data, [node.name for node in self.spec.nodes])
 
     @cached_property
     def compose(self) -> Compose:
+        """The runner of `docker compose` for `stack/compose.yaml` and the project's `.env`."""
         return Compose(self.project.stack / "compose.yaml", applied.env_path(self.project))
 
     def begin_version_check(self) -> Future[None]:

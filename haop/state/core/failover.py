@@ -37,12 +37,12 @@ class Pause:
 
     @property
     def is_for_stop(self) -> bool:
-        """Whether haop has set it for nodes that are stopped on purpose; else it is an operator's."""
+        """Whether haop has paused the guard because the nodes are stopped on purpose; else an operator has."""
         return self.why in {PAUSE_DOWN, PAUSE_STOPPED, PAUSE_REPLACING}
 
     @property
     def summary(self) -> str:
-        """Its end, who set it, and the reason."""
+        """A phrase for messages: until when the guard is paused, by whom, and why."""
         end = (
             f"until {datetime.fromisoformat(self.until).astimezone():%Y-%m-%d %H:%M:%S}"
             if self.until
@@ -80,12 +80,15 @@ class Loss:
 
     @property
     def identity(self) -> tuple[str, int, int, int | None]:
-        """Two reports of one loss may differ in the other fields."""
+        """The node, timeline and LSN range of the lost WAL; two reports of one loss may differ in the other fields."""
         return self.node, self.timeline, self.begin, self.end
 
     @property
     def extent(self) -> str:
-        """A phrase that completes "Lost: "."""
+        """A phrase that tells the operator which commits are lost: their node, and the size and LSN range of the WAL.
+
+        It completes "Lost: ". If the end of that WAL is unknown, it has no size and at most the first LSN.
+        """
         if self.end is None:
             return f"the commits in the WAL of {self.node}{f' after {Lsn(self.begin)}' if self.begin else ''}"
         span = f"{Lsn(self.begin)} to {Lsn(self.end)}"
@@ -96,6 +99,10 @@ class Loss:
         return f"{self.extent} on timeline {self.timeline}, written before {self.at}: {self.why}; {kept}"
 
     def overlaps(self, other: "Loss") -> bool:
+        """Return whether two losses are of the same node and timeline, and their LSN ranges overlap or touch.
+
+        A range whose end is unknown counts as only its first LSN.
+        """
         is_same_wal = (self.node, self.timeline) == (other.node, other.timeline)
         return is_same_wal and max(self.begin, other.begin) <= min(self.end or self.begin, other.end or other.begin)
 

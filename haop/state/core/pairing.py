@@ -37,10 +37,12 @@ class Stage(StrEnum):
 
     @property
     def claims_writes(self) -> bool:
+        """Whether a machine in this role takes the application's writes, or is being promoted to take them."""
         return self in {Stage.SOURCE, Stage.PROMOTING}
 
     @property
     def has_one_node(self) -> bool:
+        """Whether a machine in this role runs only one node: it is a follower, or its promotion is not complete."""
         return self in {Stage.FOLLOWER, Stage.PROMOTING}
 
 
@@ -58,10 +60,12 @@ class Divergence:
 
     @property
     def is_loss(self) -> bool:
+        """Whether the WAL that only the demoted cluster has contains commits, or may have in a part that is gone."""
         return bool(self.commits) or self.is_partial
 
     @property
     def summary(self) -> str:
+        """The number of commits that only the demoted cluster has, as a phrase such as "3 commits"."""
         if self.is_partial:
             return f"an unknown number of commits{f' (at least {self.commits})' if self.commits else ''}"
         return {0: "no commit", 1: "1 commit"}.get(self.commits, f"{self.commits} commits")
@@ -137,6 +141,7 @@ class Contact:
 
     @property
     def is_silent(self) -> bool:
+        """Whether the other machine had been out of contact for over `SILENT_SECONDS` when this record was written."""
         return self.at - self.seen_at > SILENT_SECONDS
 
     def files(self, now: float) -> FilesReport | None:
@@ -212,7 +217,7 @@ LINK_KEY = Entry(
 
 
 def read(records: Path) -> Pairing | None:
-    """Return the record of the pairing; None if the cluster is not paired.
+    """Return the stored record of this cluster's pairing with a cluster on a second machine; None if it has none.
 
     Raises:
         Damaged: the record cannot be read.
@@ -229,18 +234,22 @@ def is_lost(records: Path) -> bool:
 
 
 def stage_of(records: Path) -> Stage | None:
-    """Return this machine's stage, or None without a readable pairing; a finding reports a damaged record."""
+    """Return this machine's recorded role towards the paired machine, such as source or follower.
+
+    Returns None without a readable record; a finding reports a damaged one.
+    """
     found = PAIRING.read_if_intact(records)
     return found.stage if found else None
 
 
 def follower_of(records: Path) -> str | None:
-    """Return the name of the machine that follows this cluster, or None."""
+    """Return the name of the machine that is recorded as replicating this cluster, connected or not; else None."""
     found = read(records)
     return found.peer if found and found.stage is Stage.SOURCE and not found.is_ended else None
 
 
 def write(records: Path, pairing: Pairing) -> None:
+    """Create or replace the record of the pairing with a second machine, durably and under a lock."""
     state_file.make_folder(LINK_FOLDER.path(records), mode=0o700)
     update(records, lambda _: pairing, absent=pairing)
 
@@ -271,5 +280,8 @@ def copy_to_mirror(records: Path) -> None:
 
 
 def read_contact(records: Path) -> Contact | None:
-    """Return what the link knows of both machines, or None if it has written nothing that can be read."""
+    """Return both machines' last reports and the lag as the service `link` has stored them; None if unreadable.
+
+    It is also None if the service has stored nothing yet. The other machine is not asked.
+    """
     return CONTACT.read_if_intact(records)

@@ -66,7 +66,7 @@ class Replacement:
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether a task has not been tried to its end."""
+        """Whether a post-restore task is left that has not failed, and does not wait for a task that has."""
         waiting = {Task.BACKUP} if Task.ARCHIVE in self.failures else set()
         return bool({*self.tasks} - {*self.failures} - waiting)
 
@@ -106,15 +106,16 @@ def begin(
 
 
 def read(project: Folders) -> Replacement | None:
+    """Return the record that a command such as `haop restore` has replaced the cluster's data, or None."""
     return REPLACEMENT.read(project)
 
 
 def pending(project: Folders) -> Replacement | None:
-    """Return the record of the replacement if a post-restore task is left, and otherwise None."""
+    """Return the record that a command has replaced the cluster's data, if it lists tasks still to do; else None."""
     record = read(project)
     return record if record and record.tasks else None
 
 
 def write(project: Folders, record: Replacement | None) -> None:
-    """Write the record of the replacement, or remove it once nothing is left to do or to report."""
+    """Store the record that the cluster's data were replaced; remove it if it has nothing left to do or to report."""
     REPLACEMENT.write(project, record if record and (record.tasks or record.subscriptions) else None)
