@@ -74,7 +74,10 @@ def service_names(project: ComposeProject) -> list[str]:
 
 
 def create(project: ComposeProject, *names: str, keeps_images: bool = False) -> None:
-    """Create these services' containers, or replace them if their configuration has changed; do not start them."""
+    """Create these services' containers, or replace them if their configuration has changed; do not start them.
+
+    With `keeps_images`, Compose pulls only missing images, whatever `pull_policy` says.
+    """
     run_compose(project, "up", "--no-start", "--no-deps", *_KEEP_IMAGES * keeps_images, *names)
 
 

@@ -83,6 +83,7 @@ class BackupService:
 
     @property
     def name(self) -> str:
+        """The name of the service that manages this backup repository."""
         return self.service.name
 
     @property
@@ -265,7 +266,7 @@ class OffsiteStore:
     def fetch(self, lineage: Lineage, segment: str, backups: Sequence[str] = ()) -> None:
         """Download backups, and the WAL from `segment` on, into the repository.
 
-        The repository's files of another lineage are deleted.
+        The repository's files of another lineage are deleted; each `haop up --from-backup` begins a new lineage.
         """
         self._run("fetch", lineage.name, segment, *backups)
 
