@@ -2,6 +2,9 @@
 
 They pass OpenSSL's strict verification (`-x509_strict`), which Python 3.13 uses by default. Certificates of older haop
 versions do not pass it. They are signed again with the same keys, so a client that trusts the old ones trusts the new.
+
+`authority`, `issue` and `issue_client` keep their names: a guard process of an earlier release imports this module only
+at its first rejoin, which may come after pip has replaced the files.
 """
 
 import ipaddress
@@ -24,7 +27,7 @@ _VALIDITY = timedelta(days=3650)
 _RENEW_BEFORE = timedelta(days=365)  # before they expire
 
 
-def ensure_authority(folder: Path, cluster: str) -> Path:
+def authority(folder: Path, cluster: str) -> Path:
     """Create or renew the certificate authority in `folder` as needed, and return the path of its certificate.
 
     `ca.key` has mode 0600 and never leaves the folder. If it is missing, the certificate is not changed.

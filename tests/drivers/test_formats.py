@@ -107,7 +107,7 @@ def test_each_format_reads_and_writes_after_a_switchover_as_the_manual_says(haop
 @pytest.mark.parametrize("shop", MAJORS[:1], ids=["tls"], indirect=True)
 def test_each_format_rejects_a_certificate_of_another_ca(haop: Haop, shop: Cluster, folder: Path) -> None:
     """A driver may silently ignore a parameter."""
-    ours, other = str(shop.project.tls / "ca.crt"), str(certificates.ensure_authority(folder, "other"))
+    ours, other = str(shop.project.tls / "ca.crt"), str(certificates.authority(folder, "other"))
     for driver in DRIVERS:
         address = dsn(haop, shop, driver, "endpoint").replace(ours, other)
         with client(driver, address.replace(quote(ours, safe=""), quote(other, safe=""))) as misled:

@@ -18,7 +18,7 @@ def services_with(folder):
     secrets = support.make_project(folder / "shop").secrets
 
     def described(tables=""):
-        certificates.ensure_authority(folder / "tls", "shop")
+        certificates.authority(folder / "tls", "shop")
         return services(ClusterSpec.from_toml(document("h1", "h2", "h3", more=tables)), secrets, folder / "tls")
 
     return described

@@ -265,7 +265,7 @@ def test_clients_and_standbys_use_verified_tls(folder: Path, runtime: str) -> No
         query = "SELECT application_name, ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)"
         assert support.sql(cluster, "db1", query) == [("db2", True)]
         (foreign := folder / "foreign").mkdir()
-        certificates.ensure_authority(foreign, "another")
+        certificates.authority(foreign, "another")
         with pytest.raises(psycopg.OperationalError, match="certificate verify failed"):
             support.connect(cluster, "db1", replace(login, ca=foreign / "ca.crt"))
 

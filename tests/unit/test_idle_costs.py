@@ -112,7 +112,7 @@ def test_guard_runs_one_program_for_all_samples_of_a_disk(tmp_path, monkeypatch)
 @pytest.mark.parametrize("years", [1, 50], ids=["short year", "long year"])
 def test_expiry_is_that_of_the_library(tmp_path, monkeypatch, years):
     monkeypatch.setattr(certificates, "_VALIDITY", timedelta(days=365 * years))
-    content = ssl.PEM_cert_to_DER_cert(certificates.ensure_authority(tmp_path, "shop").read_text())
+    content = ssl.PEM_cert_to_DER_cert(certificates.authority(tmp_path, "shop").read_text())
     assert not_after(content) == x509.load_der_x509_certificate(content).not_valid_after_utc
     for length in range(200):
         with pytest.raises(HaopError, match="unusable certificate"):

@@ -133,7 +133,7 @@ class PatroniNodes(Nodes):
         from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
         tls = self.project.tls
-        certificates.ensure_authority(tls, self.spec.name)
+        certificates.authority(tls, self.spec.name)
         certificates.issue(tls, "haop", "127.0.0.1")
         return services.services(self.spec, self.secrets, tls, moved.source_primary(self.project), new=new)
 

@@ -83,7 +83,7 @@ class Members(Nodes):
             from haop.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
 
             self._require_authority()
-            certificates.ensure_authority(self._tls, self.spec.name)
+            certificates.authority(self._tls, self.spec.name)
         return {
             node.name: service(
                 self.spec,

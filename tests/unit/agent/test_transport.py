@@ -43,7 +43,7 @@ class Server(ThreadingHTTPServer):
 
 @pytest.fixture
 def server(tmp_path):
-    certificates.ensure_authority(tmp_path, "shop")
+    certificates.authority(tmp_path, "shop")
     certificates.issue_client(tmp_path, "haop")
     certificates.issue_client(tmp_path, "node")
     for suffix, text in zip(("crt", "key"), certificates.issue(tmp_path, "db1"), strict=True):
@@ -71,7 +71,7 @@ def test_a_connection_is_used_again_until_the_server_closes_it(server, tmp_path)
 
 def test_a_server_of_another_ca_is_refused(server, tmp_path):
     (other := tmp_path / "other").mkdir()
-    certificates.ensure_authority(other, "shop")
+    certificates.authority(other, "shop")
     certificates.issue_client(other, "haop")
     request = partial(https.request, Endpoint(*server.server_address), path="/", method="POST", document={})
     assert request(tmp_path).accepted
