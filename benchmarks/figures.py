@@ -78,7 +78,7 @@ TABLES = {
     ),
     "costs": Table(
         "medians",
-        {"release": "0.3.0", "checkout": "this version", "ratio": "ratio"},
+        {"release": "0.4.0", "checkout": "this version", "ratio": "ratio"},
         {
             "page-kept": ("a page on a kept connection, of the plain container's rate", "{:.2f}"),
             "page": ("the same with a connection for each page, which is Django's default", "{:.2f}"),
