@@ -9,6 +9,7 @@ A feature is a package. The core imports these of its modules, if they exist, an
 - `watcher.py`, with `settings()`: what it adds to the watcher of each host.
 """
 
+from collections.abc import Iterable
 from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
@@ -33,12 +34,15 @@ FEATURES = [
     "haop.adoption",
     "haop.application",
     "haop.file_sync",
+    "haop.protect",
 ]
+# The features whose hooks also work on a server that haop only observes.
+OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring")
 
 
-def feature_modules(name: str) -> list[ModuleType]:
-    """Import and return the submodule `name` of each feature that has one."""
-    return [module for feature in FEATURES if (module := _module(f"{feature}.{name}"))]
+def feature_modules(name: str, among: Iterable[str] | None = None) -> list[ModuleType]:
+    """Import and return the submodule `name` of each feature that has one; `among` limits the features."""
+    return [module for feature in among or FEATURES if (module := _module(f"{feature}.{name}"))]
 
 
 @cache  # each search for a module that does not exist reads the disk

@@ -1,4 +1,4 @@
-"""The existing container that `haop adopt` takes over."""
+"""The existing container that `haop adopt` takes over, or `haop protect` backs up."""
 
 import json
 import re
@@ -215,7 +215,7 @@ class OldContainerClient:
         """
         server = self.query_catalogue(old)
         script = 'df -Pk / | tail -n 1; find "$HAOP_DATA" -maxdepth 1 -type l'
-        free, *links = self._shell(old.id, script, "root", {"HAOP_DATA": server.data}).splitlines()
+        free, *links = self.shell(old.id, script, "root", {"HAOP_DATA": server.data}).splitlines()
         names = tuple(PurePosixPath(link).name for link in links)
         return replace(server, links=names, free_bytes=int(free.split()[3]) * 1024)
 
@@ -226,7 +226,7 @@ class OldContainerClient:
             Refused: the server does not answer.
         """
         try:
-            answer = json.loads(self._sql(old, _facts_query(old), {"PGOPTIONS": "-c search_path=pg_catalog"}))
+            answer = json.loads(self.sql(old, _facts_query(old), {"PGOPTIONS": "-c search_path=pg_catalog"}))
         except HaopError as error:
             hint = "is that the service of the database? haop runs `psql` inside it: check that it can connect there"
             raise Refused(f"{old.name}: {error.message}", hint=hint) from error
@@ -237,16 +237,16 @@ class OldContainerClient:
         if server.subscriptions or server.settings.get("archive_mode", "off") != "off":
             return True
         names = "\n".join(name for name in server.names if name not in server.closed and "\n" not in name)
-        return bool(self._sql(old, _CONNECTS_OUT, {**_OPTIONS, "HAOP_DATABASES": names}).strip())
+        return bool(self.sql(old, _CONNECTS_OUT, {**_OPTIONS, "HAOP_DATABASES": names}).strip())
 
     def ask(self, old: OldContainer, login: Login, statement: str) -> str:
         """Run a statement as the given role, with only the server's own settings, and return psql's output."""
         variables = {"HAOP_LOGIN": login.user, "HAOP_PASSWORD": login.password, "HAOP_DATABASES": login.database}
-        return self._sql(old, statement, {**variables, "PGOPTIONS": "", "HAOP_NEEDS_SUPERUSER": ""})
+        return self.sql(old, statement, {**variables, "PGOPTIONS": "", "HAOP_NEEDS_SUPERUSER": ""})
 
     def run_shell(self, container: OldContainer, script: str, variables: Mapping[str, str]) -> None:
         """Run a shell script in the container as the user postgres, however long it takes."""
-        self._shell(container.id, script, "postgres", variables, NO_LIMIT_SECONDS)
+        self.shell(container.id, script, "postgres", variables, NO_LIMIT_SECONDS)
 
     def await_server(self, reference: str, folder: Path | None = None) -> tuple[OldContainer, OldServer]:
         """Wait until the server of a container that was just started answers; the arguments are those of `find`."""
@@ -272,7 +272,7 @@ class OldContainerClient:
 
     def run_script(self, old: OldContainer, script: tuple[str, Mapping[str, str]]) -> None:
         """Run a script of psql, with its variables, in the running server."""
-        self._sql(old, script[0], {**script[1], **_OPTIONS})
+        self.sql(old, script[0], {**script[1], **_OPTIONS})
 
     def drop_roles(self, old: OldContainer, own_names: Sequence[str], superuser: str | None) -> None:
         """Drop haop's database, roles and the superuser it created. A role with objects in another database stays."""
@@ -283,7 +283,7 @@ class OldContainerClient:
                 'REASSIGN OWNED BY :"role" TO CURRENT_USER \\; DROP OWNED BY :"role" \\; DROP ROLE :"role";',
             ]
         override += [f'DROP ROLE "{superuser}";'] if superuser else []
-        self._sql(
+        self.sql(
             old, "\n".join(override), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own_names)} | _OPTIONS
         )
 
@@ -308,7 +308,7 @@ class OldContainerClient:
     def checkpoint(self, old: OldContainer) -> None:
         """Write a checkpoint while clients still work, so that the shutdown checkpoint is short."""
         wait_for_call(  # the second checkpoint flushes changes made during the first
-            lambda: self._sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS, seconds=NO_LIMIT_SECONDS),
+            lambda: self.sql(old, "CHECKPOINT; CHECKPOINT;", _OPTIONS, seconds=NO_LIMIT_SECONDS),
             deadline=_STOP_SECONDS,
             waiting_for=f"a checkpoint of {old.name}",
             progress=lambda: self._server_activity(old.id),
@@ -323,14 +323,21 @@ class OldContainerClient:
     def stop(self, container: str) -> None:
         """Shut PostgreSQL down cleanly, stop its container if that still exists, and disable the restart policy.
 
-        Nothing else changes. Its image may declare a stop signal at which PostgreSQL waits for all clients to leave, or
-        writes no checkpoint.
+        Nothing else changes.
         """
         with translate_errors("stop the container"), suppress(NotFound):
             self._client.update_container(container, restart_policy={"Name": "no"})  # type: ignore[arg-type]  # the count is optional
+        self.shut_down(container)
+
+    def shut_down(self, container: str, user: str = "postgres") -> None:
+        """Shut PostgreSQL down cleanly, and stop its container if that still exists.
+
+        Its image may declare a stop signal at which PostgreSQL waits for all clients to leave, or writes no checkpoint.
+        """
+        with translate_errors("stop the container"), suppress(NotFound):
             if self._client.inspect_container(container)["Config"].get("StopSignal") not in _SIGINT:
                 with suppress(APIError):  # it has stopped already
-                    run_inside(self._client, container, _FAST_SHUTDOWN, user="postgres", seconds=_STOP_SECONDS)
+                    run_inside(self._client, container, _FAST_SHUTDOWN, user=user, seconds=_STOP_SECONDS)
             stop_container(
                 self._client, container, "the database", _STOP_SECONDS, lambda: self._server_activity(container)
             )
@@ -420,17 +427,18 @@ class OldContainerClient:
         return [pair for config in configs for pair in _variables(config)]
 
     def _server_activity(self, container: str) -> list[Work]:
-        listing = self._shell(container, work.LIST_PROCESSES, "postgres")
+        listing = self.shell(container, work.LIST_PROCESSES, "postgres")
         return work.of_processes("the database", work.parse(listing), listing)
 
-    def _sql(
+    def sql(
         self, old: OldContainer, text: str, variables: Mapping[str, str] | None = None, seconds: int | None = None
     ) -> str:
+        """Run a script of psql in the container, as a superuser, and return its output; see `ask.sh`."""
         environment = {"HAOP_SQL": text, "HAOP_LOGIN": old.login, "HAOP_DATA": old.environment.get("PGDATA", "")}
         environment |= {"HAOP_PASSWORD": old.password, "HAOP_DATABASES": "template1", "HAOP_NEEDS_SUPERUSER": "yes"}
-        return self._shell(old.id, _RUN_SQL, "postgres", {**environment, **(variables or {})}, seconds)
+        return self.shell(old.id, _RUN_SQL, old.server_user, {**environment, **(variables or {})}, seconds)
 
-    def _shell(
+    def shell(
         self,
         container: str,
         script: str,
@@ -438,6 +446,7 @@ class OldContainerClient:
         variables: Mapping[str, str] | None = None,
         seconds: int | None = None,
     ) -> str:
+        """Run a shell script in a container, and return its output."""
         with translate_errors("run a program in the container"):
             done = run_inside(
                 self._client, container, ["sh", "-c", script], user=user, variables=variables, seconds=seconds
@@ -454,7 +463,7 @@ class OldContainerClient:
         for name in READ_VARIABLES:
             with suppress(HaopError):  # the login that needs the variable reports its failure
                 if environment.get(f"{name}_FILE") and not environment.get(name):
-                    found[name] = self._shell(container, f'cat "${name}_FILE"', "root").rstrip("\n")
+                    found[name] = self.shell(container, f'cat "${name}_FILE"', "root").rstrip("\n")
         return found
 
     def _networks(self, found: Mapping[str, Any]) -> dict[str, bool]:
@@ -493,7 +502,7 @@ def connect_client() -> Iterator[OldContainerClient]:
 
 def _facts_query(old: OldContainer) -> str:
     """Return `adopt.sql`, with a substitute for each function or view that the server's version lacks."""
-    text, version = query("adoption/adopt"), float(old.version)
+    text, version = query("adoption/adopt"), float(old.version or "inf")
     substitutes = (
         (15, "datcollversion IS NOT DISTINCT FROM pg_database_collation_actual_version(oid)", "true"),
         (10, "pg_ls_waldir()", "(SELECT 0 AS size) AS wal"),

@@ -53,6 +53,11 @@ class OldContainer:
     volume_readers: tuple[str, ...] = ()  # containers that mount it read-only
 
     @property
+    def server_user(self) -> str:
+        """The user that runs the server: the image's entrypoint switches from root to postgres."""
+        return "postgres" if self.user.partition(":")[0] in {"", "0", "root"} else self.user
+
+    @property
     def login(self) -> str:
         """The superuser that the image created."""
         return self.environment.get("POSTGRES_USER") or "postgres"

@@ -78,7 +78,7 @@ def plan(
                 ),
             )
         old = _with_files(old, options.files, in_place=in_place)
-        name = options.name or (name_from(directory.resolve()) if directory else _default_name(old))
+        name = options.name or (name_from(directory.resolve()) if directory else default_name(old))
         folder = (base / (directory or name)).resolve()
         if (folder / CONFIG).exists():
             return _resumed(folder, _existing_record(folder, old), options)
@@ -261,7 +261,7 @@ def project_files(adoption: AdoptionPlan) -> dict[str, str]:
     return {**rendered, ".env": env_file.with_values(rendered[".env"], adoption.environment)}
 
 
-def _default_name(old: OldContainer) -> str:
+def default_name(old: OldContainer) -> str:
     """Return the default cluster name. It always differs from the Compose project's name, however long that is."""
     return f"{name_from(Path(old.stack or old.name))[:28].rstrip('-')}-ha"
 

@@ -46,7 +46,7 @@ class Archive(Sidecar):
     """The table `[backup]` of `haop.toml`."""
 
     name: ClassVar[str] = "backup"
-    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts", "container")
     slots: ClassVar[tuple[str, ...]] = (ARCHIVE,)  # on every node
     logs_as_node: ClassVar[bool] = True
     has_standbys: ClassVar[bool] = True
@@ -121,6 +121,8 @@ class Archive(Sidecar):
         users = {key: context.secrets[f"{key}_USER"] for key in ("REPLICATION", "MONITOR")}
         lines = [
             authentication.passfile_line(endpoint, user, context.secrets[f"{key}_PASSWORD"])
+            if context.manages_nodes
+            else authentication.passfile_host_line(endpoint.host, user, context.secrets[f"{key}_PASSWORD"])
             for endpoint in context.endpoints
             for key, user in users.items()
         ]
@@ -151,6 +153,7 @@ class Archive(Sidecar):
             secrets={PurePosixPath(name): text for name, text in secrets.items()},
             volume=Volume(target=self.repository, source=self.repository),
             has_cluster_folder=True,
+            on_host_network=not context.manages_nodes,  # in the user's network it would hinder `docker compose down`
             capabilities=_CAPABILITIES,
             reaps=True,
             stop_signal="SIGTERM",
@@ -178,7 +181,7 @@ class Offsite(Sidecar):
     """The table `[offsite]` of `haop.toml`."""
 
     name: ClassVar[str] = "offsite"
-    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts")
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "local", "hosts", "container")
     serves_clients: ClassVar[bool] = False
     logs_as_node: ClassVar[bool] = True
     keys: ClassVar[tuple[str, ...]] = ("OFFSITE_KEY_ID", "OFFSITE_KEY", "OFFSITE_PASSWORD")

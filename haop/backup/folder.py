@@ -42,7 +42,10 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
     if _has_file(folder, SWITCHING, if_denied=False):
         if switching:
             return
-        raise Refused(f"an upgrade was interrupted while it changed {folder}", hint="repeat that haop upgrade")
+        raise Refused(
+            f"an upgrade was interrupted while it changed {folder}",
+            hint="repeat that haop upgrade" if cluster.deployment.manages_nodes else "haop protect --accept-data",
+        )
     if not has_backups(folder):
         if unexpected := sorted(each.name for each in folder.iterdir() if not may_precede_identifier(each.name)):
             hint = "the backups need a folder of their own: create an empty one"
@@ -94,7 +97,7 @@ def require_data(cluster: Cluster) -> None:
         raise _lost_cluster_error(archive)
 
 
-def check_new(base: Path, name: str, project: Path) -> Path:
+def check_new(base: Path, name: str, project: Path, *, may_have_backups: bool = False) -> Path:
     """Return the folder that `--backup` names, if it can become the repository of a new project. It need not exist.
 
     Raises:
@@ -110,6 +113,8 @@ def check_new(base: Path, name: str, project: Path) -> Path:
     if folder == project or folder in project.parents or project in folder.parents:
         raise Refused(f"--backup: {folder} shares a folder with the project", hint="choose one elsewhere")
     if folder.is_dir() and has_backups(folder):
+        if may_have_backups:  # the caller checks whose they are
+            return folder
         hint: str = Hint(
             "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup", "up"
         )
@@ -191,8 +196,7 @@ def _has_file(folder: Path, name: str, *, if_denied: bool) -> bool:
 
 def _nodes_are_empty(cluster: Cluster) -> bool:
     runtime = cluster.runtime
-    assert runtime.data
-    return all(
+    return runtime.data is not None and all(
         runtime.state(node.name).state is State.ABSENT and not runtime.data.replacing(node.name)
         for node in cluster.project.spec.nodes
     )

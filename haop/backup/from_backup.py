@@ -330,7 +330,9 @@ def note_of_new_cluster(recovery: Recovery) -> str:
 
 
 def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:
-    if left := [name for name in nodes if cluster.runtime.state(name).state is not State.ABSENT]:
+    left = [name for name in nodes if cluster.runtime.state(name).state is not State.ABSENT]
+    # A protected container makes new data at its first start. They do not admit haop, and are kept in a volume.
+    if left and (cluster.deployment.manages_nodes or cluster.engine.observe().primary):
         hint = Hint("to restore a cluster that has data: haop restore", "restore")
         raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)
 

@@ -15,6 +15,7 @@ from haop.backup.service import BackupService, concise_errors
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
+from haop.model.service import State
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -110,9 +111,17 @@ class Recovery:
 
     def _archive_is_behind(self) -> bool:
         health, time = self.repository.health, self.route.time
+        if self._has_lost_server():
+            return False
         if health.complete or not self.choice.open_ended or self.route.history != self.repository.history:
             return False
         return not (time and health.current and time <= health.current)
+
+    def _has_lost_server(self) -> bool:
+        """Return whether a protected container is gone or has other data, so that no later WAL can arrive."""
+        cluster = self.service.cluster
+        found = None if cluster.deployment.manages_nodes else cluster.runtime.state(cluster.project.spec.nodes[0].name)
+        return bool(found and (found.other_data or found.state is State.ABSENT))
 
     def _choose(self) -> Choice:
         for backup in self.route.backups:

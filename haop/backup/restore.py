@@ -18,6 +18,7 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config import limits
 from haop.model.hint import Hint
 from haop.model.service import State
+from haop.model.status import ClusterStatus
 from haop.operations import declared, outage, status, up, up_steps
 from haop.postgres import replication
 from haop.postgres.connection import connected
@@ -41,10 +42,15 @@ class Plan:
     follower: str | None = None  # on another machine
 
     def __str__(self) -> str:
-        choice = self.recovery.choice
+        choice, container = self.recovery.choice, self.recovery.service.cluster.project.spec.container
+        where = (
+            f"into {container}, which stops meanwhile"
+            if container
+            else f"on {self.node}, and clone the other nodes again"
+        )
         return (
-            f"restore {choice.summary}, from backup {choice.backup.id}, on {self.node}, and clone the other "
-            "nodes again; what was written since then is no longer in the database"
+            f"restore {choice.summary}, from backup {choice.backup.id}, {where}; "
+            "what was written since then is no longer in the database"
         ) + (f"; the follower {self.follower} keeps its newer data until you rebuild it" if self.follower else "")
 
 
@@ -60,7 +66,7 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     up.require_startable(cluster)
     require_hosts(cluster, despite_lost=True)
     cluster.runtime.check_image()
-    if not (primary := cluster.engine.observe().primary):
+    if not (primary := _node_with_data(cluster, cluster.engine.observe())):
         hint = Hint(
             "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup, which "
             "takes the same targets",
@@ -69,7 +75,14 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
     recovery = Recovery.plan_for_running(cluster, target, progress, accept_loss=accept_loss)
-    return Plan(recovery, node_to_restore(recovery.service, primary.name), pairing.follower_of(cluster.project.records))
+    return Plan(recovery, node_to_restore(recovery.service, primary), pairing.follower_of(cluster.project.records))
+
+
+def _node_with_data(cluster: Cluster, observed: ClusterStatus) -> str | None:
+    """Return the node whose data a restore replaces: the primary, or the only node, whatever its state."""
+    if len(nodes := cluster.project.spec.nodes) == 1:
+        return nodes[0].name
+    return observed.primary.name if observed.primary else None
 
 
 def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
@@ -124,11 +137,12 @@ class ClusterRestore:
             recovery.stage(node, progress, "primary", repository.restore_note(before, end, before.writer))
             outcome.detail = recovery.choice.summary
             with guard_hold.hold_until_primary(cluster.project):
-                primary = observe_after_stall(cluster.engine.observe).primary
+                observed = observe_after_stall(cluster.engine.observe)
+                primary = _node_with_data(cluster, observed)
                 if (
                     not primary
-                    or node_to_restore(recovery.service, primary.name) != node
-                    or primary.server.timeline > highest
+                    or node_to_restore(recovery.service, primary) != node
+                    or any(each.server.timeline > highest for each in observed.primaries)
                 ):
                     hint = "repeat the command once there is a primary: haop status"
                     problem = "another node is the primary now" if primary else "there is no longer a primary"
@@ -136,10 +150,11 @@ class ClusterRestore:
                 lost = require_hosts(cluster, despite_lost=True)
                 prepare_replacement(cluster)
                 watch.enter_context(_Outage(cluster, progress, highest).ended_on_error())
-                with progress.step("stop all nodes; their data are kept until the new ones are complete"):
+                stopped = "all nodes; their" if len(observed.nodes) > 1 else f"{node}; its"
+                with progress.step(f"stop {stopped} data are kept until the new ones are complete"):
                     self._replacing_since = SYSTEM_CLOCK.now()
                     replacement.begin(cluster.project, "restore", are_older=True)
-                    self._old = restorable(cluster).activate_restored_data(node, primary.name)
+                    self._old = restorable(cluster).activate_restored_data(node, primary)
                     self._placed = True
                 # The history file has the time at which the recovery ended, but the old data were in use until now.
                 # The disk may be full.

@@ -39,6 +39,7 @@ Examples:
 # Building all commands would take a tenth of `haop status`.
 _MODULES = {
     "init join render": "commands.setup",
+    "protect": "commands.protect",
     "adopt": "commands.adopt",
     "up restart down": "commands.cluster",
     "status": "commands.status",

@@ -17,7 +17,6 @@ from haop.cli import terminal
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.guard import own_container, process
-from haop.guard.loop import Guard
 from haop.model.config import limits
 from haop.operations import lost_state_directory
 from haop.project import applied, guard_exit
@@ -35,7 +34,8 @@ def watch(found: project.Project) -> None:
         Refused: a guard for this cluster is already running, or its engine promotes by itself.
     """
     cluster = Cluster.of(found)
-    if cluster.engine.guard_operations is None:
+    fails_over = cluster.deployment.manages_nodes
+    if fails_over and cluster.engine.guard_operations is None:
         raise Refused(limits.GUARD.reason, hint=limits.GUARD.instead)
     is_service = own_container.is_service(found)
     form = "UTC [%(process)d] %(levelname)s:  haop: " if is_service else ""  # what `haop logs` reads
@@ -43,13 +43,26 @@ def watch(found: project.Project) -> None:
     _LOG.setLevel(logging.INFO)
     if is_service:
         own_container.beat(process.STALLED_SECONDS)
-    with priority.raise_priority() as (granted, lateness), _until_signal() as stop:
+    with _until_signal() as stop:
         if is_service and not _await_turn(found, stop):
             guard_exit.announce(found)
             return
-        with process.hold_lock(found, granted) as lock:
-            gc.freeze()  # so that a garbage collection during a failover does not scan all modules
-            Guard(cluster, lock, lateness.seconds).run(stop)
+        (_guard_cluster if fails_over else _watch_container)(cluster, stop)
+
+
+def _guard_cluster(cluster: Cluster, stop: threading.Event) -> None:
+    from haop.guard.loop import Guard
+
+    with priority.raise_priority() as (granted, lateness), process.hold_lock(cluster.project, granted) as lock:
+        gc.freeze()  # so that a garbage collection during a failover does not scan all modules
+        Guard(cluster, lock, lateness.seconds).run(stop)
+
+
+def _watch_container(cluster: Cluster, stop: threading.Event) -> None:
+    from haop.protect import guard
+
+    with process.hold_lock(cluster.project) as lock:
+        guard.run(cluster, lock, stop)
 
 
 @contextmanager

@@ -5,62 +5,16 @@ It exits when its standard input is closed.
 
 import logging
 import sys
-import time
-from datetime import datetime
-from functools import partial
 from pathlib import Path
 
 from haop import project
 from haop.cluster import Cluster
-from haop.guard import process
-from haop.model.config.sections import HEARTBEAT
-from haop.monitoring import delivery, program, server
-from haop.monitoring.config import service_name
-from haop.monitoring.notifier import Notifier
-from haop.monitoring.pages import Pages
-from haop.monitoring.records import METRICS_SOCKET, NOTIFIER_STATE
-from haop.monitoring.snapshot import Sampler
-from haop.system.clock import SYSTEM_CLOCK
-
-_NOTIFIER_SECONDS = 20.0  # the container asks every few seconds
+from haop.monitoring import of_guard
 
 
 def main(folder: Path) -> None:
     logging.basicConfig(format="%(message)s")
-    cluster = Cluster.of(project.load_for_guard(folder))
-    spec, pages = cluster.project.spec, Pages(Sampler(cluster))
-    notifiers: list[Notifier] = []
-
-    def can_alert() -> bool:
-        if service_name(spec):
-            return time.monotonic() - pages.notifier_seen_at < _NOTIFIER_SECONDS
-        return not spec.notify or any(notifier.can_alert() for notifier in notifiers)
-
-    def new_notifier() -> Notifier:
-        notifiers[:] = [_notifier(cluster)]
-        return notifiers[0]
-
-    has_container = bool(service_name(spec))
-    source = program.Source(
-        view=pages,
-        metrics_port=spec.guard.metrics,
-        heartbeat=None if spec.follows else cluster.secrets.values.get(HEARTBEAT),  # it would hide the source's silence
-        can_alert=can_alert,
-        notifier=new_notifier if spec.notify and not has_container else None,
-        servers=[partial(server.serve_socket, METRICS_SOCKET.path(cluster.project), pages.page)]
-        if has_container
-        else [],
-        await_end=sys.stdin.buffer.read,
-    )
-    program.main(source)
-
-
-def _notifier(cluster: Cluster) -> Notifier:
-    recipients = delivery.recipients(delivery.addresses(cluster.secrets.values))
-    guard = process.running_guard(cluster.project)  # it may have acted while this process started
-    since = datetime.fromisoformat(guard.since) if guard else SYSTEM_CLOCK.now()
-    file = NOTIFIER_STATE.path(cluster.project)
-    return Notifier(cluster.project.spec.name, recipients, file, since)
+    of_guard.run(Cluster.of(project.load_for_guard(folder)), sys.stdin.buffer.read)
 
 
 if __name__ == "__main__":

@@ -20,6 +20,11 @@ _ON_A_FOLLOWER = {
     "up", "down", "status", "render", "rebuild", "follow", "promote", "logs", "events", "psql", "dsn", "doctor",
     "report", "metrics", "notify", "guard", "salvage", "drill follower",
 }  # fmt: skip
+_WITHOUT_A_CLUSTER = {
+    "protect", "up", "down", "status", "render", "logs", "events", "psql", "doctor", "report", "metrics", "notify",
+    "backup", "restore", "restore-point", "copy", "acknowledge", "drill restore", "drill list", "drill heal",
+    "guard status", "guard stop",
+}  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too
 _REPORT_LOST_STATE = {"status", "doctor", "metrics", "report"}
@@ -222,6 +227,12 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
         hint = "run it on the machine that takes the writes; to take them here: haop promote"
         unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun
         raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
+    if (container := project.spec.container) and not {
+        _command(ctx),
+        _command(ctx).partition(" ")[0],
+    } & _WITHOUT_A_CLUSTER:
+        adopt = f"haop adopt {container.service or container.name}"
+        raise Refused(f"haop {_command(ctx)} needs a cluster; to make one of {container}: {adopt}")
     if project.is_state_directory_foreign:
         raise Refused(
             f"the cluster's records in {project.state_directory} belong to another user",

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 from typing import TypeAlias
 
@@ -14,7 +15,7 @@ from haop.engines.base import Engine
 from haop.engines.streaming.engine import StreamingEngine
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
-from haop.model.config.sections import max_connections
+from haop.model.config.sections import HEARTBEAT, max_connections
 from haop.model.config.sidecar import SidecarContext
 from haop.model.config.spec import node_image
 from haop.model.config.table import did_you_mean
@@ -63,6 +64,10 @@ class Cluster:
                 "postgres",
                 hint="give both the same value",
             )
+        accounts = Accounts(project, secrets)
+        if feature := project.spec.deployment.feature:
+            module = import_module(f"haop.{feature}.deployment")
+            return cls(project, secrets, accounts, *module.runtime_and_engine(project, secrets, accounts))
         if project.spec.engine not in ENGINES:
             known = " or ".join(ENGINES)
             raise BadConfiguration(
@@ -70,7 +75,6 @@ class Cluster:
                 hint=f"the comments in {CONFIG} explain each key",
             )
         runtime = _runtime(project, secrets)
-        accounts = Accounts(project, secrets)
         return cls(
             project, secrets, accounts, runtime, ENGINES[project.spec.engine](project, secrets, runtime, accounts)
         )
@@ -116,6 +120,7 @@ class Cluster:
             voters=tuple(Endpoint(spec.hosts.host(name).address, spec.hosts.etcd_port) for name in spec.hosts.voters),
             tunnels=spec.hosts.tunnels,
             own_network=service_network,
+            manages_nodes=spec.deployment.manages_nodes,
             image=node_image(spec),
             max_connections=max_connections(spec.parameters),
             sidecars=spec.sidecars,
@@ -136,8 +141,8 @@ class Cluster:
         return self.accounts.sessions.connected(self.runtime.endpoint(node), self.accounts.admin)
 
     def settings(self) -> str:
-        """Return the rendered `postgresql.conf`."""
-        return self._common()["postgresql.conf"]
+        """Return the rendered `postgresql.conf`; "" if haop configures no server."""
+        return self._common().get("postgresql.conf", "")
 
     def stack(self) -> dict[str, str]:
         """Return the rendered files of `stack/`, for the current `haop.toml`."""
@@ -169,7 +174,16 @@ class Cluster:
     @property
     def guarded(self) -> bool:
         """Whether a guard should run: haop.toml enables the guard, and the engine does not promote by itself."""
-        return self.project.spec.guard.enabled and self.engine.guard_operations is not None
+        has_work = self.engine.guard_operations is not None or not self.deployment.manages_nodes
+        return self.project.spec.guard.enabled and has_work
+
+    @property
+    def is_monitored(self) -> bool:
+        """Whether metrics, notifications or a heartbeat are configured."""
+        spec, heartbeat = self.project.spec, self.secrets.values.get(HEARTBEAT)
+        return bool(
+            spec.guard.metrics or spec.notify or heartbeat or any(each.scrapes for each in spec.sidecars.values())
+        )
 
     def require_node(self, name: str) -> str:
         """Return the name, if there is a node with that name.

@@ -28,6 +28,8 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
 def refusal_hint(cluster: Cluster) -> str:
     """Return what to do if the primary refuses the application's role."""
     spec = cluster.project.spec
+    if not cluster.deployment.manages_nodes:
+        return Hint("if the database or its role was renamed, correct [database] in haop.toml; then: haop up", "up")
     if retired_passwords.read(cluster.project).get(spec.owner) == cluster.accounts.application.password:
         files = "your application's files and haop's .env" if spec.application.service else ".env"
         restart = "docker compose up --detach" if spec.application.shares_machine else "restart the application"

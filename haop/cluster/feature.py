@@ -9,7 +9,8 @@ from typing import ClassVar
 from haop.cluster import Cluster
 from haop.cluster.routes import Route
 from haop.engines.base import EventCallback, Promotion, Switch, ignore_event
-from haop.features import feature_modules
+from haop.features import OF_ANY_SERVER, feature_modules
+from haop.model.config.deployment import Deployment
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.project import Project, guard_hold
@@ -175,13 +176,15 @@ class Feature:
         return False
 
 
-def features(*, of_follower: bool = False) -> list[Feature]:
-    return [module.FEATURE for module in feature_modules("feature") if module.FEATURE.on_follower or not of_follower]
+def features(deployment: Deployment, *, of_follower: bool = False) -> list[Feature]:
+    """Return the features whose hooks run in a deployment."""
+    modules = feature_modules("feature", None if deployment.manages_nodes else OF_ANY_SERVER)
+    return [module.FEATURE for module in modules if module.FEATURE.on_follower or not of_follower]
 
 
 def prepare_switchover(cluster: Cluster, new: str | None, progress: Progress, *, force: bool = False) -> None:
     """Let every feature prepare the standby `new` for a switchover; without `force`, a feature may refuse."""
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.before_switchover(cluster, new, progress, force=force)
 
 
@@ -194,7 +197,7 @@ def planned_stop(
     The last feature gets each event first.
     """
     with ExitStack() as contexts:
-        for feature in features():
+        for feature in features(cluster.deployment):
             note = contexts.enter_context(
                 feature.around_planned_stop(cluster, note, force=force, cancellable=cancellable)
             )
@@ -203,18 +206,18 @@ def planned_stop(
 
 def prepare_machine(cluster: Cluster, progress: Progress) -> None:
     """Let every feature provide what it needs on a machine where no node may have run."""
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.on_new_machine(cluster, progress)
 
 
 def prepare_replacement(cluster: Cluster) -> None:
     """Let every feature record what it needs of the present data, before older data replace them."""
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.before_replacement(cluster)
 
 
 def stop_features(cluster: Cluster) -> bool:
     """Stop every feature's processes that the runtime does not manage. Returns whether a process was running."""
     with guard_hold.hold(cluster.project):  # not during a failover
-        stopped = [feature.stop(cluster) for feature in features()]
+        stopped = [feature.stop(cluster) for feature in features(cluster.deployment)]
     return any(stopped)

@@ -57,7 +57,9 @@ def _with_late_start(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[
         return findings
     failure = replaced.failures.get(Task.ARCHIVE)
     hint = failure.remedy if failure else only_up()
-    late = {name for feature in features(of_follower=spec.follows) for name in feature.late_sidecars}
+    late = {
+        name for feature in features(cluster.deployment, of_follower=spec.follows) for name in feature.late_sidecars
+    }
     late |= {name for name, sidecar in spec.sidecars.items() if sidecar.name in late}
     return [replace(each, hint=hint) if each.node in late and each.hint else each for each in findings]
 
@@ -65,7 +67,7 @@ def _with_late_start(cluster: Cluster, findings: Sequence[Finding]) -> Sequence[
 def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding]) -> Sequence[Finding]:
     """Return the findings with the cause of an outage: the nodes were stopped, or their data are on another machine."""
     outage = next((each for each in findings if each.code == "no-primary"), None)
-    if not outage or any(status.reachable):
+    if not outage or any(status.reachable) or not cluster.deployment.manages_nodes:
         return findings
     if node := adopted_volume.missing(cluster, status):  # no other hint can help without the data
         from haop.docker.volumes import hint_without_volume  # noqa: PLC0415 - imports Docker's library, which is slow

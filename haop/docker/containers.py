@@ -445,6 +445,14 @@ class Containers:
         with translate_errors(f"tag the image {name}"):
             self.client.tag(image, *docker.utils.parse_repository_tag(name), force=True)
 
+    def untag(self, repository: str) -> None:
+        """Remove all names of this repository from their images, except the last name of an image that is in use."""
+        with translate_errors(f"remove the name {repository}"):
+            for name in (name for image in self.client.images(repository) for name in image["RepoTags"] or ()):
+                if name.startswith(f"{repository}:"):
+                    with suppress(APIError):
+                        self.client.remove_image(name)
+
     def image_environment(self, image: str) -> Sequence[str]:
         """Return the variables that an image sets, as NAME=value; none if it is not on this machine."""
         with translate_errors(f"inspect the image {image}"):

@@ -227,7 +227,8 @@ class Restorable(Protocol):
             primary: the node whose current data directory is kept.
 
         Returns:
-            The node and the path of the primary's previous data directory; None if the log of `node` will name it.
+            The node and the path of the primary's previous data directory; None if the log of `node`, or a warning,
+            names it.
         """
 
     def has_lost(self, node: str) -> bool:

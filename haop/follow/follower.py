@@ -64,7 +64,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
         for service in (each for each in cluster.services().values() if each.name != name):
             if not (service.supervises or service.is_adopted):
                 cluster.runtime.start(service)
-        for feature in features(of_follower=True):
+        for feature in features(cluster.deployment, of_follower=True):
             feature.beside_after_up(cluster)
             feature.after_up(cluster, progress)
         with progress.step(f"wait for {name} to stream"):
@@ -88,7 +88,7 @@ def prepare(cluster: Cluster, progress: Progress) -> tuple[Cluster, Sequence[str
         with progress.step(f"take over from the source: {', '.join(changes.names)}"):
             cluster = cluster.edited(changes.variables, changes.settings(changes.parts))
     cluster = placement.for_up(cluster, progress)
-    project, runtime, hooks = cluster.project, cluster.runtime, features(of_follower=True)
+    project, runtime, hooks = cluster.project, cluster.runtime, features(cluster.deployment, of_follower=True)
     for feature in hooks:
         feature.before_up(cluster)
     runtime.check(cluster.settings())

@@ -155,7 +155,7 @@ def _stop_primary(cluster: Cluster, name: str) -> None:
     Its shutdown must not wait for a follower. The services of the other features have stopped already.
     """
     with ExitStack() as hooks:
-        for feature in features(of_follower=True):
+        for feature in features(cluster.deployment, of_follower=True):
             hook = feature.around_planned_stop(cluster, ignore_event, force=True, cancellable=False)
             hooks.enter_context(hook)("stopping", name)
         cluster.engine.stop(name)
@@ -216,7 +216,9 @@ def _may_run(project: Project, name: str) -> bool:
 
     A demoted machine must write no backups. Asked before each start: the link may just have learnt of it.
     """
-    if any(name in feature.late_sidecars for feature in features()) and backups_await_up(project):
+    if any(name in feature.late_sidecars for feature in features(project.spec.deployment)) and backups_await_up(
+        project
+    ):
         return False
     return name in project.spec.as_follower().sidecars or has_its_role(project)
 

@@ -44,6 +44,7 @@ class GuardService(Sidecar):
     """Docker starts it at boot, and again if it exits."""
 
     name: ClassVar[str] = "guard"
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "container")
     is_guard: ClassVar[bool] = True
     runs_on_follower: ClassVar[bool] = True
     serves_clients: ClassVar[bool] = False

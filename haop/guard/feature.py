@@ -19,6 +19,7 @@ from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 
+_WITHOUT_WATCH = "no alerts, and no backups after the next restart of the database"
 _SYNC_SECONDS = 60.0
 _HELD_SECONDS = 30.0  # a switchover or a restart takes a few
 
@@ -67,7 +68,7 @@ class GuardFeature(Feature):
         """Report the findings about automatic failover, if haop.toml enables the guard."""
         if not cluster.guarded:
             return
-        yield from _held(cluster)
+        yield from _held(cluster) if cluster.deployment.manages_nodes else ()
         if not any(status.reachable):
             if not guard_hold.down_since(cluster.project):
                 yield from _paused(cluster)  # that is why the nodes are not started again
@@ -82,10 +83,11 @@ class GuardFeature(Feature):
                 message=f"the guard will not survive a reboot; to start it at boot: {install}",
             )
         if (guard := process.running_guard(cluster.project)) is None:
+            lacks = "no automatic failover" if cluster.deployment.manages_nodes else _WITHOUT_WATCH
             yield Finding(
                 code="guard-absent",
                 severity=Severity.WARNING,
-                message="guard not running: no automatic failover",
+                message=f"guard not running: {lacks}",
                 hint=only_up("start it"),
             )
             return

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from haop.agent import docker_socket
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features
 from haop.endpoint.feature import EndpointSupervisor
@@ -18,6 +17,7 @@ from haop.errors import HaopError, NoPrimary
 from haop.guard import application_stack, failed_services, own_container, process
 from haop.guard.actions import Actions
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide, primary_of, suspects
+from haop.guard.lifetime import Lifetime
 from haop.guard.observations import (
     STALL_SECONDS,
     Answer,
@@ -39,12 +39,10 @@ from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
 from haop.guard.stops import Stops
 from haop.logical.feature import sync_slots_until
-from haop.model.config.sections import HEARTBEAT
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.project import CONFIG, applied, claims, guard_exit, guard_hold, intent, locks, records_of
-from haop.state import mirror
+from haop.project import claims, guard_hold, intent, locks, records_of
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
@@ -56,9 +54,8 @@ TICK_SECONDS = 0.5
 _CALM_SECONDS = 1.5 * TICK_SECONDS  # a calm cluster gets a decision at every second tick
 _INSPECT_SECONDS, _HEALTHY_INSPECT_SECONDS = 1.0, 30.0
 _FENCED_SECONDS = 0.4  # less than a tick: fenced nodes are inspected in every iteration
-_STATUS_SECONDS = _BEAT_SECONDS = 5.0
+_STATUS_SECONDS = 5.0
 _STATISTICS_SECONDS, _ANALYSE_SECONDS = 30.0, 3600.0
-_CHECK_SECONDS, _GONE_SECONDS = 1.0, 5.0
 _UNDECIDED_SECONDS = 0.05
 _ACTION_SECONDS = 3600.0  # salvage may replay gigabytes
 _CONFIGURATION_SECONDS = 10.0
@@ -87,23 +84,20 @@ class Guard:
         self._rejoining: dict[str, float] = {}  # repaired nodes that do not stream yet, with the start time
         self._status: tuple[str | None, str | None, str | None] | None = None  # as last written
         self._position: WalPosition | None = None  # of the primary, as far as this guard and earlier ones know
-        self._status_at = self._checked_at = self._decided_at = self._beat_due = 0.0
+        self._status_at = self._decided_at = 0.0
         self._claimed: frozenset[str] = frozenset()
-        self._project_seen_at = time.monotonic()
         self._drill: str | None = None  # the drill in progress, if any
         self._stops = Stops(cluster) if cluster.deployment.in_containers else None
         self._other_machine = OtherMachine(cluster.project)
         self._is_undecided = False
         self._is_service = own_container.is_service(cluster.project)
-        self._version = applied.version(cluster.project)
-        self._state_directory_stamp = own_container.state_directory_stamp(cluster.project)
+        self._lifetime = Lifetime(cluster.project, lock, self._actions.report_problem)
         is_pending = self._is_service and not own_container.is_in_effect(cluster.project)
         self._configuration_due = 0.0 if is_pending else math.inf
 
     def run(self, until: threading.Event) -> None:
         """Run until the event is set, another guard has taken over, or the project is gone."""
-        if self._is_service:
-            guard_exit.record_start(self._cluster.project)
+        self._lifetime.begin(until, self._problems)
         self._actions.prepare()
         self._actions.report_late_start()
         self._position = WalPosition.parse(process.last_status(self._cluster.project).get("written"))
@@ -118,40 +112,27 @@ class Guard:
             failed_services.restart_until, self._cluster, until, self._problems, but=self._endpoints.names
         )
         run_supervised("failed services", restart, until, self._problems)
-        if self._cluster.project.records == self._cluster.project.state_directory:
-            run_supervised("home", partial(self._mirror_state, until), until, self._problems)
         run_supervised("trends", partial(self._sample_trends, until), until, self._problems)
         run_supervised("statistics", partial(self._restore_statistics, until), until, self._problems)
-        spec, heartbeat_url = self._cluster.project.spec, self._cluster.secrets.values.get(HEARTBEAT)
+        spec = self._cluster.project.spec
         if spec.application.shares_machine:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
         if spec.has_link:
             self._supervise_features(until)
         if spec.logical and not spec.follows:
             run_supervised("logical slots", partial(sync_slots_until, self._cluster, until), until, self._problems)
-        if spec.guard.metrics or spec.notify or heartbeat_url or any(each.scrapes for each in spec.sidecars.values()):
+        if self._cluster.is_monitored:
             run_supervised("monitoring", self._run_monitoring, until, self._problems)
         while not until.is_set():
             try:
-                if not self._should_run():
+                if not self._lifetime.goes_on(self._probes.runtime_problem):
                     break
                 self._iterate()
             except Exception as error:  # noqa: BLE001 - the guard must survive any error
                 self._actions.report_problem("watch", error)
                 until.wait(TICK_SECONDS)
         until.set()
-        self._end()
-
-    def _end(self) -> None:
-        if self._is_service:
-            guard_exit.announce(self._cluster.project)
-        if copy := mirror.for_path(self._cluster.project.records):
-            copy.catch_up()
-
-    def _mirror_state(self, until: threading.Event) -> None:
-        from haop.guard import state_mirror  # noqa: PLC0415 - a cluster of local processes needs no library of Docker
-
-        state_mirror.keep_until(self._cluster.project, until, is_service=self._is_service)
+        self._lifetime.end()
 
     def _sample_trends(self, until: threading.Event) -> None:
         """Take one sample of the cluster's trends, and wait for the next interval.
@@ -165,14 +146,14 @@ class Guard:
         until.wait(scaled(trends.INTERVAL_SECONDS))
 
     def _supervise_features(self, until: threading.Event) -> None:
-        for feature in features(of_follower=True):
+        for feature in features(self._cluster.deployment, of_follower=True):
             for name, work in feature.guard_threads().items():
                 run_supervised(name, partial(work, self._cluster, until), until, self._problems)
 
     def _follow_passwords(self, until: threading.Event) -> None:
         while not until.wait(_PASSWORD_SECONDS):
             if self._cluster.accounts.held_passwords:
-                for feature in features():
+                for feature in features(self._cluster.deployment):
                     with tolerated("new passwords of .env were not set"), suppress(NoPrimary):
                         feature.follow_passwords(self._cluster)
 
@@ -196,42 +177,6 @@ class Guard:
         environment = process.inherited_environment() | _LESS_MEMORY
         for _ in programs.stream(("nice", "-n", "15", *program), _LOG.warning, environment=environment):
             pass
-
-    def _should_run(self) -> bool:
-        """Return whether this guard still holds the lock, and its configuration still exists; checked each second."""
-        if (now := time.monotonic()) - self._checked_at < _CHECK_SECONDS:
-            return True
-        self._checked_at = now
-        if self._is_service:
-            if now >= self._beat_due:
-                own_container.beat(process.STALLED_SECONDS)
-                self._beat_due = now + _BEAT_SECONDS
-            if why := self._why_restart():
-                _LOG.info("%s: the guard restarts", why)
-                return False
-        if (self._cluster.project.source / CONFIG).exists():
-            self._project_seen_at = now
-        elif now - self._project_seen_at > _GONE_SECONDS:  # an editor may replace the file
-            _LOG.info("%s no longer exists: the guard exits", self._cluster.project.source / CONFIG)
-            return False
-        try:
-            if self._lock.keep():
-                return True
-        except OSError as error:  # no other guard can take the lock either: watch, and do not act
-            self._actions.report_problem("lock", error)
-            return True
-        _LOG.info("another guard has taken over: this guard exits")
-        return False
-
-    def _why_restart(self) -> str | None:
-        project = self._cluster.project
-        if own_container.state_directory_stamp(project) != self._state_directory_stamp:
-            return "the cluster's home was removed or taken over"
-        if applied.version(project) != self._version or own_container.has_new_owner(project):
-            return "another configuration was applied"
-        if self._probes.runtime_problem and docker_socket.is_replaced():
-            return "Docker has a new socket"
-        return None
 
     def _iterate(self) -> None:
         due = time.monotonic() + TICK_SECONDS

@@ -17,7 +17,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     One finding for each path, however many nodes have it: every standby replays a CREATE TABLESPACE.
     """
     users: dict[AbsolutePath, list[str]] = {}
-    for node in status.reachable:
+    for node in status.reachable if spec.managed_nodes else ():
         for entry in _outside(spec, node):
             users.setdefault(entry, []).append(node.name)
     for entry, nodes in users.items():

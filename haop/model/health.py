@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 
+from haop.model import container_health
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
@@ -48,6 +49,8 @@ SILENT_HOST = Hint(
 
 def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
     """Return a finding for each difference between the observed servers and `haop.toml`."""
+    if spec.container:
+        return (*container_health.assess(spec.container, status), *_archiving(status), *_ignored(spec))
     findings = [
         *_fences(status),
         *_blocked(status),
@@ -68,7 +71,8 @@ def health(status: ClusterStatus, findings: tuple[Finding, ...], *, follows: boo
     """Return the cluster's health, for the cluster line and the exit code."""
     if len(status.primaries) > 1 or (status.primaries and status.fence_broken):
         return Health.TWO_PRIMARIES
-    if not (status.primaries or status.refusing_primary or follows):
+    has_other_data = any(node.service.other_data for node in status.nodes)
+    if not (status.primaries or status.refusing_primary or follows or has_other_data):
         return Health.NO_PRIMARY
     return Health.DEGRADED if any(f.severity is not Severity.INFO for f in findings) else Health.HEALTHY
 

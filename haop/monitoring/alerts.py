@@ -120,6 +120,7 @@ ALERTS = (
     NO_PRIMARY,
     Alert("HaopTwoPrimaries", "critical", 0, "More than one node accepts writes"),
     COMMITS_LOST,
+    Alert("HaopOtherData", "critical", 0, "The container has other data than its backups"),
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),
     FAILOVER,

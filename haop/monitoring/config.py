@@ -30,7 +30,7 @@ CLIENT_FILES = ("ca.crt", "haop.crt", "haop.key")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Notify(Sidecar):
-    """The table `[notify]`. On one machine it is a service only if the guard is one."""
+    """The table `[notify]`. On one machine it is a service only beside the guard service of a cluster."""
 
     name: ClassVar[str] = "notify"
     runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts")
@@ -109,6 +109,7 @@ class Monitoring(Notify):
     """The table `[monitoring]`: the same notifications from a container, and a Prometheus."""
 
     name: ClassVar[str] = "monitoring"
+    runtimes: ClassVar[tuple[str, ...]] = ("compose", "hosts", "container")
     needs_guard_service: ClassVar[bool] = False
 
     port: int = PORT

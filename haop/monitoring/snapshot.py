@@ -61,7 +61,7 @@ class _ServerConnection:
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._spec, self._name = cluster.project.spec, name
-        self._endpoint = cluster.runtime.endpoint(name)
+        self._runtime = cluster.runtime
         self._login = cluster.accounts.admin
         self._link: BoundedConnection | None = None
 
@@ -74,7 +74,7 @@ class _ServerConnection:
         try:
             if not self._link:
                 self._link = open_session(
-                    self._endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS
+                    self._runtime.endpoint(self._name), self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS
                 )
                 observe.require_node(self._link, self._spec, self._name)
                 self._link.prepare_threshold = 1  # planning is most of the cost of these queries
@@ -86,6 +86,9 @@ class _ServerConnection:
         except Unanswered:
             self.close()
             raise
+        finally:
+            if not self._spec.deployment.manages_nodes:  # the user's stop signal may make the server wait for sessions
+                self.close()
 
     def close(self) -> None:
         if self._link is not None:

@@ -42,7 +42,7 @@ def down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callabl
 def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callable[[str], None]) -> tuple[str, ...]:
     spec, runtime = cluster.project.spec, cluster.runtime
     orphans = runtime.orphans()
-    nodes = [*(node.name for node in spec.nodes), *orphans]
+    nodes = [*(node.name for node in spec.managed_nodes), *orphans]
     if volumes:
         stage = pairing.stage_of(cluster.project.records)
         if not moved.departure(cluster.project) and stage in {None, Stage.SOURCE}:  # else another has the newest data
@@ -85,6 +85,8 @@ def deletion_question(project: Project) -> str:
     kept = ", ".join(project.spec.application.volumes.values())
     if desired_configuration.problem(project):  # this folder may be a copy, which is about to become another cluster
         raise Refused("data are deleted only with a valid haop.toml and .env", hint="correct them, or: haop join")
+    if container := project.spec.container:
+        return f"Delete haop's own containers and volumes? The backups stay, and {container} is not touched."
     exception = f", except the adopted volume {kept}" if kept else ""
     if backups := [str(each.wal.parent) for each in project.spec.sidecars.values() if each.wal]:
         exception += f"{' and' if exception else ', except'} the backups in {backups[0]}"
@@ -109,7 +111,7 @@ def _forget_data(cluster: Cluster) -> None:
     declarations.delete(cluster.project, Deleted.WITH_DATA)
     if not cluster.project.spec.application.volumes:
         declarations.delete(cluster.project, Deleted.WITH_ALL_DATA)
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.after_deletion(cluster)
 
 

@@ -60,7 +60,7 @@ def execute(
         with guard_hold.hold(cluster.project):
             done = operation.run(NO_PROGRESS, note)
             outcome.detail, outcome.loss = str(done), done.loss
-            for feature in features():
+            for feature in features(cluster.deployment):
                 feature.after_failover(cluster, done)
         if not done.reinstated:
             _await_standbys(cluster, {done.node, *done.fence}, note)

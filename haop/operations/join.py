@@ -144,7 +144,7 @@ def _provide_service(cluster: Cluster, folder: Path) -> None:
         raise Refused(shared_files.BEHIND, hint=shared_files.TAKE_OVER)
     cluster.runtime.admit()
     render.write(cluster.project, cluster.stack())
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.after_join(cluster, folder)
 
 

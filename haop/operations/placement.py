@@ -7,7 +7,6 @@ from dataclasses import replace
 from haop.cluster import Cluster
 from haop.cluster.feature import features
 from haop.errors import Refused
-from haop.model.config.deployment import COMPOSE
 from haop.project import Project, loading, placement
 from haop.runtimes.compose import machine
 from haop.state.core.configuration import PLACEMENT, Placement
@@ -21,7 +20,7 @@ def for_up(cluster: Cluster, progress: Progress) -> Cluster:
 
     What did not work at the last `haop up` is tried again.
     """
-    return cluster if cluster.deployment is not COMPOSE else store(cluster, _best(cluster, progress))
+    return cluster if not cluster.deployment.has_service_network else store(cluster, _best(cluster, progress))
 
 
 @contextmanager
@@ -51,7 +50,7 @@ def for_render(cluster: Cluster) -> Cluster:
 
     Only `haop up` moves a guard that has run.
     """
-    if cluster.deployment is not COMPOSE:
+    if not cluster.deployment.has_service_network:
         return cluster
     best, before = _best(cluster, None), cluster.project.placement
     no_home = best.no_home or before.no_home
@@ -75,6 +74,6 @@ def store(cluster: Cluster, chosen: Placement) -> Cluster:
 
 def _best(cluster: Cluster, progress: Progress | None) -> Placement:
     found = machine.best_placement(cluster.project)
-    for feature in features():
+    for feature in features(cluster.deployment):
         found = feature.place(cluster, found, progress)
     return found

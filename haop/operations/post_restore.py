@@ -113,7 +113,11 @@ def _run_task(cluster: Cluster, task: Task, record: Replacement, progress: Progr
     if task is Task.DECLARATIONS:
         declared.check(cluster)
         declared.converge(cluster, progress)
-    return [each for feature in features() for each in feature.after_replacement(cluster, task, record, progress)]
+    return [
+        each
+        for feature in features(cluster.deployment)
+        for each in feature.after_replacement(cluster, task, record, progress)
+    ]
 
 
 def _may_run_other_version(cluster: Cluster, name: str) -> bool:
@@ -142,6 +146,6 @@ def _routes(cluster: Cluster) -> Iterable[routes.Route]:
         hint=access.refusal_hint(cluster),
     )
     yield routes.Route(address=primary.endpoint, failure=failure)
-    for feature in features():
+    for feature in features(cluster.deployment):
         with tolerated(f"no write was tried through the {feature.name}"):
             yield from feature.routes(cluster)

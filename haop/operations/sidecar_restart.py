@@ -60,7 +60,12 @@ def _await_service(cluster: Cluster, names: Sequence[str]) -> None:
     if any(each.zero_loss for name, each in cluster.project.spec.sidecars.items() if name in names):
         with suppress(DeadlineExceeded):
             wait_until(is_archiving, deadline=_STREAMING_SECONDS, pause=0.2, waiting_for="the archive")
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.after_restart(cluster, names)
-    own = [each for feature in features() for each in feature.routes(cluster) if each.failure.node in names]
+    own = [
+        each
+        for feature in features(cluster.deployment)
+        for each in feature.routes(cluster)
+        if each.failure.node in names
+    ]
     _ = [*routes.failures(cluster, own)]

@@ -129,7 +129,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     with ThreadPoolExecutor(1, "servers") as pool:  # they answer while the features are imported and ask the runtime
         answers = pool.submit(_findings, of_servers if whole else of_disks)
         findings = (*assess(spec, status), *external_files.assess(spec, status), *_findings(of_records))
-        hooks = features(of_follower=spec.follows) if whole else []
+        hooks = features(cluster.deployment, of_follower=spec.follows) if whole else []
         more = _feature_findings(cluster, status, hooks)
         findings += (*answers.result(), *more)
     findings = _after_new_passwords(cluster, status, findings, hooks)

@@ -28,7 +28,9 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
 
 def warnings(cluster: Cluster, chosen: Switch) -> list[Finding]:
     """Return the features' warnings about a planned switchover."""
-    return [finding for feature in features() for finding in feature.switchover_warnings(cluster, chosen)]
+    return [
+        finding for feature in features(cluster.deployment) for finding in feature.switchover_warnings(cluster, chosen)
+    ]
 
 
 def warnings_of_restart(cluster: Cluster) -> list[Finding]:

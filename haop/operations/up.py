@@ -67,7 +67,7 @@ def up(
 
 def require_startable(cluster: Cluster, *, with_backups: bool = True) -> None:
     """Refuse what `haop up` would refuse, for a command that is about to replace the data. Changes nothing."""
-    for feature in up_steps.starting_features(is_archive_late=not with_backups):
+    for feature in up_steps.starting_features(cluster, is_archive_late=not with_backups):
         feature.before_up(cluster)
     sizing.require_memory(cluster.project.spec)
     require_unedited_stack(cluster)

@@ -134,7 +134,7 @@ class _Up:
     def _check_services(self) -> dict[str, Service]:
         """Refuse if a feature, the runtime or the engine could not start. Return the services to start."""
         cluster = self._cluster
-        for feature in features():
+        for feature in features(self._cluster.deployment):
             feature.before_up(cluster)
         cluster.runtime.check(cluster.settings())
         sizing.require_memory(cluster.project.spec)
@@ -144,7 +144,9 @@ class _Up:
         return services
 
     def _features(self) -> list[Feature]:
-        return starting_features(is_archive_late=bool(self._replaced and Task.ARCHIVE in self._replaced.tasks))
+        return starting_features(
+            self._cluster, is_archive_late=bool(self._replaced and Task.ARCHIVE in self._replaced.tasks)
+        )
 
     def _change_hosts(self) -> None:
         if self._host_changes:
@@ -154,7 +156,7 @@ class _Up:
         """Apply the configuration, and create the services. Return the running services that are outdated."""
         is_staged = self._cluster is self._options.staged
         self._cluster, outdated = apply(self._cluster, self._progress, services, is_staged=is_staged)
-        for feature in features():
+        for feature in features(self._cluster.deployment):
             feature.before_start(self._cluster, self._orphans)
         return outdated
 
@@ -188,7 +190,7 @@ class _Up:
         project = self._cluster.project
         if intent.read(project):
             with self._progress.step("clean up after the interrupted command"), guard_hold.hold(project):
-                for feature in features():
+                for feature in features(self._cluster.deployment):
                     feature.clean_up(self._cluster)
                 intent.clear(project)
 
@@ -228,13 +230,15 @@ class _Up:
         assessment = post_restore.complete(cluster, replaced, self._progress) if replaced else status.observe(cluster)
         warnings += orphans.findings(() if self._options.prune else self._orphans)
         warnings += sizing.findings(cluster.project.spec)
-        warnings += tuple(finding for feature in features() for finding in feature.warnings(cluster))
+        warnings += tuple(
+            finding for feature in features(self._cluster.deployment) for finding in feature.warnings(cluster)
+        )
         return replace(assessment, findings=tuple(dict.fromkeys((*assessment.findings, *warnings))))
 
 
 def adapt_configuration(cluster: Cluster, progress: Progress) -> Cluster:
     """Adapt `haop.toml` and `.env` to changes around them, such as the project's path, and return the new cluster."""
-    for feature in features():
+    for feature in features(cluster.deployment):
         cluster = feature.adapt_configuration(cluster, progress)
     return cluster
 
@@ -251,14 +255,16 @@ def ask(cluster: Cluster, consent: Consent, plan: Sequence[str]) -> bool:
     return consent(plan)
 
 
-def starting_features(*, is_archive_late: bool) -> list[Feature]:
+def starting_features(cluster: Cluster, *, is_archive_late: bool) -> list[Feature]:
     """Return the features that start with the nodes: all, unless a post-restore task starts the WAL archive later."""
-    return [feature for feature in features() if not (is_archive_late and feature.late_sidecars)]
+    return [feature for feature in features(cluster.deployment) if not (is_archive_late and feature.late_sidecars)]
 
 
 def _starting_services(cluster: Cluster, starting: Sequence[Feature]) -> dict[str, Service]:
     """Return the cluster's services, without the late sidecars of the features that do not start yet."""
-    late = {name for feature in features() if feature not in starting for name in feature.late_sidecars}
+    late = {
+        name for feature in features(cluster.deployment) if feature not in starting for name in feature.late_sidecars
+    }
     late |= {name for name, sidecar in cluster.project.spec.sidecars.items() if sidecar.name in late}
     return {name: service for name, service in cluster.services().items() if name not in late}
 

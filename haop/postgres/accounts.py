@@ -49,7 +49,15 @@ class Accounts:
 
     @property
     def application(self) -> Login:
-        """The owner of the application's database, as the application connects."""
+        """The owner of the application's database, as the application connects.
+
+        haop does not know the owner's password in a protected container. There the login is haop's superuser in the
+        owner's role, so it must run only haop's own statements: any function of the owner could reset the role.
+        """
+        if not self._spec.deployment.manages_nodes:
+            session = {**self.admin.session, "role": self._spec.owner}
+            del session["default_transaction_read_only"]
+            return replace(self.admin, database=self._spec.database, session=session)
         return Login(
             user=self._spec.owner,
             password=self.held_passwords.get(self._spec.owner, self._secrets.database_password),

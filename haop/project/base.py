@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any
 
 from haop.errors import BadConfiguration
+from haop.model.authentication import ADMIN_KEY
 from haop.model.config import reading
-from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.project import identity
-from haop.project.credentials import Secrets
+from haop.project.credentials import OF_MANAGED_NODES, Secrets
 from haop.project.names import CONFIG, ENV, STACK
 from haop.state import directory, event_log
 from haop.state.core.configuration import APPLIED, APPLIED_CONFIGURATION, TLS_FOLDER, Placement
@@ -81,7 +81,7 @@ class Project:
             hint = "restore it from your backup: it has the passwords of the running cluster"
             if self.spec.hosts:
                 hint = "read it from a host of the running cluster: haop join"
-            elif self.spec.deployment is COMPOSE or self.applied.is_dir():
+            elif self.spec.deployment.has_service_network or self.applied.is_dir():
                 hint = "read it from the cluster: haop join"
             raise BadConfiguration(f"{path}: cannot be read ({error.strerror})", hint=hint) from error
         except (OSError, ValueError) as error:
@@ -202,6 +202,8 @@ class Project:
         values = dotenv.dotenv_values(stream=io.StringIO(text), interpolate=False)
         unused = set() if self.spec.deployment.in_containers else {"cluster_id"}
         sidecar_keys = [key for sidecar in self.spec.sidecars.values() for key in sidecar.required_keys]
+        if not self.spec.deployment.manages_nodes:  # haop knows only the passwords of its own roles
+            unused, sidecar_keys = {*OF_MANAGED_NODES}, [ADMIN_KEY, *sidecar_keys]
         remedy = "; or move the file away, and get the applied one: haop join" if self.applied.is_dir() else ""
         return Secrets.from_environment(values, path, unused, sidecar_keys, remedy)
 

@@ -9,6 +9,7 @@ from haop.errors import BadConfiguration
 from haop.model.authentication import ADMIN, ADMIN_KEY, derived_password
 from haop.model.config.table import did_you_mean
 
+OF_MANAGED_NODES = ("postgres_password", "database_password", "rewind_user", "rewind_password")  # fields of `Secrets`
 _UNUSABLE = {"\n": "a line break", "\r": "a line break", "\0": "a zero byte"}
 _UNUSABLE_IN_NAMES = {**_UNUSABLE, "\\": "a backslash", ":": "a colon"}
 
@@ -73,7 +74,7 @@ class Secrets:
             require_usable(source, key, str(values[key]))
         require_usable(source, ADMIN_KEY, values.get(ADMIN_KEY) or "")
         complete = {key: value or "" for key, value in values.items()}
-        return cls(**{key.lower(): complete[key] for key in keys}, values=complete)
+        return cls(**dict.fromkeys(unused_fields, ""), **{key.lower(): complete[key] for key in keys}, values=complete)
 
 
 def require_usable(source: Path, key: str, value: str) -> None:

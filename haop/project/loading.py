@@ -10,7 +10,6 @@ from typing import Any
 from haop.errors import BadConfiguration, Refused
 from haop.features import sidecar_kinds
 from haop.model.config import reading
-from haop.model.config.deployment import COMPOSE
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.project import command_only_keys, identity, location, placement
@@ -183,7 +182,7 @@ def _load_desired(root: Path, *edits: Edit) -> Project:
         former = identity.read_cluster_name(project.applied)
         if former and former != project.spec.name:
             raise former_name(former, project.spec.name)
-    if project.spec.deployment is COMPOSE:
+    if project.spec.deployment.has_service_network:
         project = replace(
             project, placement=placement.read(legacy.folder_with(PLACEMENT.name, project.dot_haop, project.records))
         )
@@ -207,7 +206,7 @@ def _read_project(root: Path, state_directory: Path | None, source: Path, *edits
     for edit in edits:
         text = edit.change(text)
     spec = _build_spec(path, _parse_toml(path, text), Placement())
-    return Project(root, spec, state_directory if spec.deployment is COMPOSE else None, config=text)
+    return Project(root, spec, state_directory if spec.deployment.has_service_network else None, config=text)
 
 
 def _read_text(path: Path) -> str:

@@ -1,6 +1,7 @@
 """Finds a project's folder, and checks that no other user controls its files."""
 
 import os
+import re
 import shlex
 import stat
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from haop.errors import Refused
 from haop.model import named_folder
+from haop.model.config import reading
 from haop.model.hint import Hint
 from haop.project import identity
 from haop.project.names import CONFIG, ENDPOINT_CLIENT, ENV, STACK
@@ -18,6 +20,8 @@ from haop.state.core.configuration import APPLIED, APPLIED_CONFIGURATION, CURREN
 from haop.state.core.runtimes import METRICS_FOLDER, NODE_FOLDERS, SERVICE_SECRETS
 from haop.state.record import DOT_HAOP
 from haop.system import privileges
+
+_PROTECTS = re.compile(r"""(?m)^\s*runtime\s*=\s*["']container["']""")  # also in a file that is broken elsewhere
 
 
 class FolderLost(Refused):
@@ -41,9 +45,12 @@ def find(start: Path) -> Path:
         with suppress(OSError):
             if is_project(folder):
                 return folder
-    adopted = adopted_projects(start)
-    if len(adopted) == 1:
-        return adopted[0]
+    protected = protected_projects(start)
+    if len(below := sorted({*adopted_projects(start), *protected})) == 1:
+        return below[0]
+    if protected:
+        names = [shlex.quote(each.name) for each in below]
+        raise Refused(f"{start} has several projects: {', '.join(names)}", hint=f"choose one with -C {names[0]}")
     if lost := next((folder for folder in named if not os.path.lexists(folder)), None):
         raise FolderLost(
             f"no {CONFIG} in {start}: the folder {lost.name}, which your Compose files name, is missing",
@@ -67,6 +74,15 @@ def adopted_projects(application: Path) -> list[Path]:
     )  # a checkout leaves the second
     adopted = (each for each in application.glob("*/") if any(os.path.isfile(each / name) for name in traces))  # noqa: PTH113 - it never raises
     return [*filter(is_project, adopted)]
+
+
+def protected_projects(application: Path) -> list[Path]:
+    """Return the project folders within a folder that `haop protect` has made."""
+    found = []
+    for config in sorted(application.glob(f"*/{CONFIG}")):
+        with suppress(OSError, ValueError):
+            found += [config.parent] if _PROTECTS.search(reading.read_text(config)) else []
+    return found
 
 
 def _has_compose_file(folder: Path) -> bool:

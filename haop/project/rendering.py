@@ -54,11 +54,14 @@ def stack_files(spec: ClusterSpec, endpoints: Mapping[str, Endpoint], networks: 
         key: value for sidecar in spec.sidecars.values() for key, value in sidecar.template_values.items()
     }
     sidecar_files = dict.fromkeys(name for sidecar in spec.all_sidecars.values() for name in sidecar.templates)
+    of_sidecars = _render_all(sidecar_files, {**_script_values(spec), **sidecar_values})
+    if not spec.managed_nodes:
+        return of_sidecars
     return {
         "node.sh": _render("node.sh", _node_script_values(spec, endpoints)),
         "pg_hba.conf": _render("pg_hba.conf", _pg_hba_values(spec, networks)),
         "postgresql.conf": _render("postgresql.conf", _postgresql_conf_values(spec)),
-        **_render_all(sidecar_files, {**_script_values(spec), **sidecar_values}),
+        **of_sidecars,
         **_render_all(["adopted.sh"] if spec.application.volumes else [], _adopted_script_values(spec)),
     }
 
@@ -78,12 +81,15 @@ def compose_files(
         environment: variables of every node's container.
     """
     spec, nodes = project.spec, [service for service in services.values() if service.kind is Kind.NODE]
-    shared = dict(set.intersection(*(set(node.environment.items()) for node in nodes)))
+    variables = nodes[0].environment.items() if nodes else ()
+    shared = dict(each for each in variables if all(each in node.environment.items() for node in nodes))
     values = template_values.ComposeFile(
         cluster=spec.name,
         compose=spec.compose,
-        shared_environment={name: shared[name] for name in nodes[0].environment if name in shared} | {**environment},
-        node=nodes[0],
+        shared_environment={**shared, **environment},
+        node=next(iter(nodes), None),
+        image=node_image(spec),
+        mount=spec.layout.mount,
         homes=directory.ROOT,
         home=None if project.placement.no_home else project.state_directory,
         socket=project.placement.socket,
@@ -94,13 +100,21 @@ def compose_files(
         places=endpoints,
     )
     static_files = {name: path for service in services.values() for name, path in service.files.items()}
-    texts = {name: path.read_text(encoding="utf-8") for name, path in {"roles.sql": _ROLES, **static_files}.items()}
+    texts = {name: path.read_text(encoding="utf-8") for name, path in static_files.items()}
     return {
         "compose.yaml": _with_checksum(_render("compose.yaml", values)),
-        **_render_all(["apply.sh", "health.sh", "init_scripts.sh"], _script_values(spec)),
-        "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec)),
+        "apply.sh": _render("apply.sh", _script_values(spec)),
+        **(_node_files(spec) if nodes else {}),
         **(adopted_service_files() if spec.application.shares_machine else {}),
         **texts,
+    }
+
+
+def _node_files(spec: ClusterSpec) -> dict[str, str]:
+    return {
+        **_render_all(["health.sh", "init_scripts.sh"], _script_values(spec)),
+        "new_cluster.sh": _render("new_cluster.sh", _new_cluster_values(spec)),
+        "roles.sql": _ROLES.read_text(encoding="utf-8"),
     }
 
 
@@ -165,7 +179,9 @@ def project_files(spec: ClusterSpec, machine: Machine | None = None) -> dict[str
     With a `machine`, memory and WAL are sized for it.
     """
     environment = _environment()
-    toml = environment.get_template("project/haop.toml.j2").render(
+    folder = spec.deployment.feature or "project"
+    toml = environment.get_template(f"{folder}/haop.toml.j2").render(
+        container=spec.container,
         name=spec.name,
         postgres=spec.postgres,
         supported=SUPPORTED,
@@ -194,7 +210,7 @@ def project_files(spec: ClusterSpec, machine: Machine | None = None) -> dict[str
     )
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
     keys += map(spec.password_key, spec.roles)
-    env = environment.get_template("project/env.j2")
+    env = environment.get_template(f"{folder}/env.j2")
     env_values = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
     return {
         "haop.toml": toml,
@@ -246,6 +262,7 @@ def _script_values(spec: ClusterSpec) -> template_values.Script:
         image=node_image(spec),
         session=settings.libpq_options(settings.session_settings(spec.postgres)),
         advances_archive_slot=spec.advances_archive_slot,
+        manages_nodes=spec.deployment.manages_nodes,
     )
 
 

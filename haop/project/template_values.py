@@ -45,6 +45,7 @@ class Script(TypedDict):
     image: str
     session: str  # the options of haop's own sessions, as in PGOPTIONS
     advances_archive_slot: bool
+    manages_nodes: bool  # else the server is the user's container
 
 
 class Peer(TypedDict):
@@ -97,7 +98,9 @@ class ComposeFile(TypedDict):
 
     cluster: str
     compose: ComposeSpec
-    node: Service  # the first node, for what all nodes have in common
+    node: Service | None  # the first node, for what all nodes have in common
+    image: str  # of the nodes
+    mount: str  # the volume that the image declares
     shared_environment: Mapping[str, str]
     services: Sequence[Service]
     guest: Service | None  # the adopted service

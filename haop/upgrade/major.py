@@ -200,7 +200,7 @@ def _configure(cluster: Cluster, primary: str, progress: Progress) -> None:
     apply(cluster, progress, {primary: cluster.engine.services()[primary]})
     data_version.write(cluster.project)
     TRENDS.remove(cluster.project)
-    for feature in features():
+    for feature in features(cluster.deployment):
         feature.forget_timelines(cluster)
 
 

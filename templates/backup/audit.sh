@@ -14,7 +14,7 @@ SELECT regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
     FROM pg_database WHERE datallowconn AND datconnlimit <> -2  -- half dropped
 SQL
     verdict=whole unchecked=''
-    if finds_damage "${bin}pg_amcheck" --host "$private" --username postgres --no-password --all --install-missing; then
+    if finds_damage "${bin}pg_amcheck" --host "$private" --username "$superuser" --no-password --all --install-missing; then
         progress "damage: pg_amcheck rejects $(awk -F '"' 'NR == 1 { name = $1 $2 } END { print name ? name : "the copy" }' "$private/checked" | tr -c '\n -~' '?')"
         verdict=damaged
     fi

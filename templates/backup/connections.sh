@@ -7,6 +7,7 @@ conninfo() {  # target_session_attrs, user; hosts and ports with spaces (default
     print_list ' port=' "${4:-$HAOP_PORTS}"
     printf ' target_session_attrs=%s user=%s passfile=%s' "$1" "$2" "$(quoted "$HAOP_SECRETS/passfile")"
     printf ' application_name=%s connect_timeout=2 tcp_user_timeout=5000' "${5:-haop_backup}"
+    if [ "$unmanaged" ]; then print_server_address; fi
     auth_options
 }
 

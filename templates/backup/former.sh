@@ -9,15 +9,23 @@ move_history() {  # from, to: all files but system_identifier
 
 # Makes the repository that of the cluster with this identifier; the services must not run. The file system_identifier leaves
 # last and returns first, so that a later call can complete or reverse one that was killed.
-switch() {  # system identifier
+switch() {  # system identifier; with "anew", the present history ends even if it has that identifier
     known=$(cat "$repository/system_identifier" 2>/dev/null || true)
     own=$repository/former/$1
-    if [ "$known" = "$1" ] && [ ! -e "$own" ] && [ ! -e "$repository/switching" ]; then return; fi
+    if [ -z "${2:-}" ] && [ "$known" = "$1" ] && [ ! -e "$own" ] && [ ! -e "$repository/switching" ]; then return; fi
     exec 9<"$repository"  # see lock_backups
     if type flock >/dev/null 2>&1; then flock 9; fi
-    : >"$repository/switching"
+    if [ "${2:-}" ]; then  # one identifier may then have several histories; a repeated call uses the same name
+        if [ ! -s "$repository/switching" ]; then echo "$known-$(date +%s)" | write_file "$repository/switching"; fi
+        aside=$repository/former/$(cat "$repository/switching") own=$repository/former/none
+        if [ -f "$aside/system_identifier" ]; then known=; fi
+    else
+        : >"$repository/switching"
+        aside=$repository/former/$known
+        if [ "$known" = "$1" ]; then known=; fi
+    fi
     flush "$repository"
-    if [ "$known" ] && [ "$known" != "$1" ]; then set_history_aside "$1"; fi
+    if [ "$known" ]; then set_history_aside "$1"; fi
     if [ -f "$own/system_identifier" ]; then mv "$own/system_identifier" "$repository/"; fi
     if [ -d "$own" ]; then
         flush "$repository"
@@ -38,9 +46,8 @@ require_switched() {
     if [ -e "$repository/switching" ]; then refuse "an upgrade was interrupted while it changed $repository: repeat that haop upgrade"; fi
 }
 
-set_history_aside() {  # the identifier of the next one
+set_history_aside() {  # the identifier of the next one; moves the present one to the folder in aside
     case $known in *[!0-9]*) refuse "$repository/system_identifier is damaged" ;; esac
-    aside=$repository/former/$known
     mkdir -p "$aside"
     rm -f "$aside/offsite.finished"
     { cat "$repository/relatives" 2>/dev/null || true; printf '%s\n' "$known" "$1"; } | sort -u | write_file "$repository/relatives"

@@ -50,6 +50,7 @@ names_can_wait() (  # the primary's timeline and flushed LSN
 record_names() (
     exec 2>/dev/null
     [ -f "$repository/system_identifier" ] && [ ! -f "$conflict" ] && mkdir -p "$lists" || exit 1
+    if [ "$unmanaged" ]; then is_examined_server || exit 1; fi
     exec 6<"$lists"
     if type flock >/dev/null; then flock 6; fi
     trap 'rm -f "$lists/.answer" "$lists/.list" "$lists/.file"' EXIT

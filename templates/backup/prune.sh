@@ -31,7 +31,7 @@ retention() {
         }'
 }
 
-disk_is_low() { df -Pk "$repository" | awk 'NR == 2 { low = $4 < $2 / 10 } END { exit !low }'; }
+disk_is_low() { disk_space "$repository" | awk '{ low = $1 < $2 / 10 } END { exit !low }'; }
 
 prune_unattended() {  # HAOP_KEEP; only warnings reach the service's log
     HAOP_KEEP=$1 sh "$0" prune 2>&1 | grep ' WARNING: ' || true
@@ -51,6 +51,9 @@ expired_backups() { retention | awk '$2 == "doomed" { print $1 }'; }
 
 prune() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
+    if [ "$unmanaged" ] && ! is_examined_server 2>/dev/null; then
+        refuse 'no backup expires unless the container runs with the data of these backups'
+    fi
     if [ "${1:-}" = doomed ]; then expired_backups; expired_histories; return; fi
     require_writer
     lock_backups || refuse 'another backup is running, or backups are being removed'

@@ -27,6 +27,7 @@ receive() {
         if [ "$(($(date +%s) - begun))" -gt 10 ]; then failures=0; else failures=$((failures + 1)); fi
         if [ "$failures" -gt 60 ]; then sleep 5 4<&- & else sleep 0.5 4<&- & fi
         wait "$!"
+        if [ "$unmanaged" ]; then await_server; fi
     done
 }
 
@@ -49,7 +50,7 @@ init_repository() {
 }
 
 stream() {
-    if [ "$any_receiver_confirms" ]; then
+    if [ "$any_receiver_confirms$unmanaged" ]; then
         # Without a slot pg_receivewal reports no flush position, and PostgreSQL never takes it for a synchronous standby.
         receiver_name=$slot
         set --
@@ -58,7 +59,12 @@ stream() {
         receiver_name=${HAOP_ZERO_LOSS:+$slot}
         set -- --slot "$slot" ${HAOP_ZERO_LOSS:+--synchronous}
     fi
-    "${bin}pg_receivewal" --no-password --no-loop --status-interval 1 --directory "$wal" "$@" \
+    receiver_options=$PGOPTIONS
+    if [ "$unmanaged" ]; then
+        receiver_options="$PGOPTIONS -c wal_sender_timeout=$sender_timeout"
+        set -- --endpos "$(next_check_of_room)"
+    fi
+    PGOPTIONS=$receiver_options "${bin}pg_receivewal" --no-password --no-loop --status-interval 1 --directory "$wal" "$@" \
         --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "$receiver_name")" &
     receiver=$!
     watch_folder 4<&- &
@@ -85,9 +91,9 @@ advance_slot() {
 }
 
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
-watch_folder() {  # also stops it when this script has exited
+watch_folder() {  # also stops it when this script has exited, or the disk has no room
     # shellcheck disable=SC3013,SC2094 # dash and BusyBox have -ef, which starts no program and writes nothing
-    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running; do sleep 1 >/dev/null 2>&1 7<&-; done 7<"$wal" || true
+    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && has_room 2>/dev/null; do sleep 1 >/dev/null 2>&1 7<&-; done 7<"$wal" || true
     kill "$receiver"
 }
 
@@ -125,6 +131,7 @@ compressible() {
     plain=$(find "$wal" "$repository"/abandoned/*Z -maxdepth 1 -type f -size "${size}c" -name '0*' ! -name '*.zst' ! -name '*.gz' ! -name '*.damaged' || true)
     if [ "$(printf '%s\n' "$plain" | wc -l)" -le 1 ]; then return; fi
     lacking=$(query_primary "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name !~ '^haop_archive(_2)?$'")
+    if [ "$unmanaged" ]; then lacking=; fi  # the slots are the user's
     margin=1
     if [ "$HAOP_ZERO_LOSS" ]; then margin=$size; fi
     limit=$(segment_name 0 "$(($(position "${lacking:-7FFFFFFF/0}") - margin))")
@@ -177,10 +184,10 @@ tend() {  # every ten seconds
     if [ -f "$conflict" ]; then return; fi
     compare_received
     if ! is_current; then
-        if df -Pk "$repository" | awk 'NR == 2 { exit !($4 < $2 / 50) }'; then prune_unattended "$HAOP_KEEP"; fi  # the disk is full
+        if ! has_room 2>/dev/null || disk_space "$repository" | awk '{ exit !($1 < $2 / 50) }'; then prune_unattended "$HAOP_KEEP"; fi  # the disk is full
         return
     fi
-    if ! is_recent "$repository/slots" 5; then
+    if [ -z "$unmanaged" ] && ! is_recent "$repository/slots" 5; then
         if renew_slots; then touch "$repository/slots"; fi
     fi
     names_can_wait "$timeline" "$written" || record_names || true

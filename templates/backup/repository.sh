@@ -29,6 +29,15 @@ write_file() {
     return 1
 }
 
+# Prints the KiB that haop may still use on the disk of a folder, and the size of that disk. For the user's own server a
+# tenth stays free, 2 GiB at most. That holds on every disk: datasets and subvolumes share space without sharing a device.
+disk_space() {
+    df -Pk "$1" | awk -v reserves="$unmanaged" 'NR == 2 {
+        free = $4 - (reserves == "" ? 0 : $2 < 20971520 ? $2 / 10 : 2097152)
+        printf "%.0f %s\n", (free > 0 ? free : 0), $2
+    }'
+}
+
 append() { { cat "$1" 2>/dev/null || true; printf '%s\n' "$2"; } | write_file "$1"; }  # file, line
 
 # The compressor for new files.
@@ -164,7 +173,7 @@ health() {
     print_labelled rival "$repository/offsite.rival"
     set -- "$repository"/offsite.failed-*
     if [ -e "$1" ]; then cat "$@" 2>/dev/null | sort -n | head -n 1 | sed 's/^/uncopied /'; fi
-    df -Pk "$repository" | awk 'NR == 2 { print "free", $4, $2 }'
+    disk_space "$repository" | sed 's/^/free /'
 }
 
 state() {  # with "alone": of a repository whose cluster is not this one, or is gone

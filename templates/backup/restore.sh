@@ -59,6 +59,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
         mv "$folder/recovery.signal" "$folder/standby.signal"
     else
         progress 'the copy accepts connections'
+        find_superuser
         "$@"
         kill -INT "$server"
         wait "$server"
@@ -78,7 +79,7 @@ assemble() {  # a data directory as it was when the backup was taken
     needed=$(backup_chain "$id" | cut -d ' ' -f 1)
     if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
     rm -rf "$folder" "$folder.parts"
-    kib=$(space_for "$id") room=$(df -Pk "${folder%/*}" | awk 'NR == 2 { print $4 }')
+    kib=$(space_for "$id") room=$(disk_space "${folder%/*}" | cut -d ' ' -f 1)
     if [ "$kib" -gt "$room" ]; then
         refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB: free some space"
     fi
@@ -294,7 +295,13 @@ clean_up_restore() {
     if [ "$folder" ] && [ -z "$stays" ]; then rm -rf "$folder" "$folder.parts"; fi
 }
 
-psql_in_copy() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" -U postgres "$@"; }  # session in the copy
+psql_in_copy() { "${bin}psql" -XAtqw -v ON_ERROR_STOP=1 -v VERBOSITY=terse -h "$private" -U "$superuser" "$@"; }  # session in the copy
+
+find_superuser() {  # sets superuser. In the data of a protected container, postgres may be missing, or an ordinary role
+    for superuser in haop_admin postgres; do
+        if [ "$(psql_in_copy -d haop_maintenance -c 'SHOW is_superuser' </dev/null 2>/dev/null)" = on ]; then return; fi
+    done
+}
 
 # A backup of an earlier release lacks haop's database; any other may lack the database postgres.
 maintain_copy() {
@@ -306,6 +313,10 @@ as_owner() { psql_in_copy -U "$owner" "$@"; }
 
 primary() {
     list_problems
+    if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions
+        maintain_copy -c 'UPDATE pg_subscription SET subenabled = false'
+        return
+    fi
     cat "$HAOP_PASSWORD_FILE" >"$private/password"
     maintain_copy -c 'SET log_statement = none; SET log_error_verbosity = terse; SET default_transaction_read_only = off' \
         -c "$(older_data_sql "${HAOP_ADMIN:-postgres}" "$private/password")" >/dev/null

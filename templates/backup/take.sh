@@ -10,6 +10,10 @@ lock_backups() {  # serialises changes of the backups; fails if the lock is held
 take() {  # prints the new backup's line of list_backups
     if ! lock_backups; then flock 9; fi  # a scheduled backup may be running
     require_writer
+    if [ "$unmanaged" ]; then
+        why=$(is_examined_server 2>&1) || refuse "$(error_of "$why")"
+        limit_backup_size
+    fi
     identify_primary
     if [ "${1:-}" = first ] && [ "$(newest_restorable)" ]; then  # the schedule has taken it meanwhile
         list_backups | grep "^$(newest_restorable) "

@@ -67,8 +67,8 @@ restore_for_test() {
         $1 >= first { timeline[$1] = number(substr($2, 1, 8)); newest = $1; partial = $2 ~ /partial/ }
         END { for (at = first; at <= (partial && newest > last ? newest - 1 : newest); at++) printf "%s:%.0f:%.0f\n", timeline[at], at, at }')
     # Replay adds at most the size of the WAL. And the archive must not run out of space.
-    read -r total free <<SPACE
-$(df -Pk "$repository" | awk 'NR == 2 { print $2, $4 }')
+    read -r free total <<SPACE
+$(disk_space "$repository")
 SPACE
     needed=$(($(space_for "$id") + $(printf '%s\n' "$runs" | wc -l) * (size / 1024) + total / 20))
     if [ "$needed" -gt "$free" ]; then refuse "it needs $((needed / 1024)) MiB, and the disk has $((free / 1024)) MiB"; fi

@@ -24,6 +24,7 @@ if [ "$image" ] && [ "$(id -u)" = 0 ]; then
         cp /run/secrets/* "$HAOP_SECRETS/"
         chmod -R u=rwX,go= "$HAOP_SECRETS"
         chown -R postgres:postgres "$HAOP_SECRETS"
+        if [ "$unmanaged" ]; then chown -h postgres:postgres "${mount_record%/*}"; fi  # else the nodes do
         if [ "$patroni" ]; then
             touch /etc/haop/.archived "$mount_record"  # see had_archive
             chown -h postgres:postgres /etc/haop/.archived "$mount_record"

@@ -143,6 +143,10 @@ compare_received() {
 }
 
 ensure_slot() {  # sets reserved and reserved_timeline, the slot's restart LSN and timeline
+    if [ "$unmanaged" ]; then  # there is no slot: after a gap the archive goes on at the end of the WAL
+        reserved=$written reserved_timeline=$timeline
+        return
+    fi
     for _ in 1 2; do
         answer=$(primary_command "READ_REPLICATION_SLOT $slot") || return 1
         read -r kind reserved reserved_timeline <<ANSWER
@@ -180,7 +184,7 @@ unpack_newest() {
 }
 
 prepare() {  # prepares the archive so that streaming can start; returns 1 if there is no primary, or a step failed
-    identify_primary || return 1
+    identify_primary && has_room || return 1
     size=$(primary_command 'SHOW wal_segment_size') || return 1
     size=$(($(printf '%s' "$size" | sed 's/MB$/ * 1048576/; s/GB$/ * 1073741824/')))
     claim_repository || return 1

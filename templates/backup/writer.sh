@@ -10,12 +10,15 @@ writer_of() {  # reads a history file; prints its writer and the previous writer
 had_archive() {
     if [ "$patroni" ]; then  # Patroni creates the slot before there is an archive, so this service keeps a marker in its own volume
         [ "$(cat /etc/haop/.archived)" = "$system" ]
+    elif [ "$unmanaged" ]; then
+        [ "$(head -n 1 "$mount_record" 2>/dev/null)" = "$HAOP_REPOSITORY" ]
     else
         [ "$(primary_command "READ_REPLICATION_SLOT $slot" | cut -d ' ' -f 1)" ]
     fi
 }
 
 identify_primary() {  # sets timeline, history and written, the end of the WAL, of the primary; returns 1 if there is none
+    if [ "$unmanaged" ]; then is_examined_server || return 1; fi
     answer=$(primary_command IDENTIFY_SYSTEM) || return 1
     read -r system timeline written _ <<ANSWER
 $answer

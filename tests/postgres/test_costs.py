@@ -40,7 +40,10 @@ def shop(runtime: str) -> Iterator[Cluster]:
 
 @pytest.mark.quick
 def test_hooks_of_features_import_nothing_that_only_some_commands_need() -> None:
-    script = "import sys; from haop.cluster.feature import features; features(); print(*sys.modules)"
+    script = (
+        "import sys; from haop.cluster.feature import features; "
+        "from haop.model.config.deployment import HOSTS; features(HOSTS); print(*sys.modules)"
+    )
     modules = {*run((sys.executable, "-P", "-c", script)).stdout.split()}
     assert "haop.logical.feature" in modules
     assert {*NEVER_NEEDED, "cryptography"} & modules == set()

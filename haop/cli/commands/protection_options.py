@@ -1,4 +1,4 @@
-"""Shared by `init` and `adopt`: the folder for backups and the address for alerts, from an option or a question."""
+"""A new project's folder for backups and its address for alerts, from an option or a question."""
 
 import sys
 from pathlib import Path
@@ -19,7 +19,14 @@ BackupOption = Annotated[
 
 
 def choose(
-    backup: str | None, base: Path, project: Path, *, may_ask: bool, is_remote: bool = False, warns: bool = True
+    backup: str | None,
+    base: Path,
+    project: Path,
+    *,
+    may_ask: bool,
+    is_remote: bool = False,
+    warns: bool = True,
+    may_have_backups: bool = False,
 ) -> "Protection":
     """Check the folder; on a terminal, ask for what is missing. Changes nothing.
 
@@ -30,6 +37,7 @@ def choose(
         may_ask: whether questions are wanted.
         is_remote: whether the folder is on one of several hosts.
         warns: whether to warn of a folder on the database's disk; a plan has a note instead.
+        may_have_backups: whether the folder may be a repository already.
 
     Raises:
         Refused: the folder of --backup cannot be used.
@@ -37,13 +45,17 @@ def choose(
     from haop.operations.init import Protection
 
     asks = may_ask and sys.stdin.isatty() and sys.stderr.isatty()
-    chosen = Protection() if backup is None else _with_folder(backup, base, project, is_remote=is_remote)
+    chosen = (
+        Protection()
+        if backup is None
+        else _with_folder(backup, base, project, is_remote=is_remote, may_have_backups=may_have_backups)
+    )
     while asks and not chosen.backup and (text := _ask("Folder for backups, best on another disk (Enter: no backups)")):
         if text.lower() in {"y", "yes", "n", "no", "none"}:  # the question before it takes such answers
             Terminal().warn(f"expected a folder, not '{text}'", "type a path, such as ~/backups, or only press Enter")
             continue
         try:
-            chosen = _with_folder(text, base, project, is_remote=is_remote)
+            chosen = _with_folder(text, base, project, is_remote=is_remote, may_have_backups=may_have_backups)
         except Refused as error:
             Terminal().warn(error.message.removeprefix("--backup: "), error.hint)
     if chosen.is_same_disk and warns:
@@ -54,7 +66,7 @@ def choose(
     return Protection(chosen.backup, chosen.is_same_disk, _ask_address() if asks else None)
 
 
-def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool) -> "Protection":
+def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_have_backups: bool) -> "Protection":
     from haop.backup import folder
     from haop.operations.init import Protection
 
@@ -62,7 +74,7 @@ def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool) -> "P
         raise Refused("--backup: no folder is named", hint="for example: --backup /mnt/backups/shop")
     if is_remote:
         return Protection(backup=text)
-    path = folder.check_new(base, text, project)
+    path = folder.check_new(base, text, project, may_have_backups=may_have_backups)
     return Protection(backup=str(path), is_same_disk=folder.is_on_disk_of_new_cluster(path, project))
 
 

@@ -234,8 +234,10 @@ def acknowledge(ctx: typer.Context) -> None:
     project = load_project(ctx)
     migration.migrate_if_needed(project)
     lost = [*map(str, losses.acknowledge(project))]
-    lost += [each for feature in features() for each in feature.acknowledge(project)]
-    lost = lost or [each for feature in features() for each in feature.acknowledge_alone(project)]
+    lost += [each for feature in features(project.spec.deployment) for each in feature.acknowledge(project)]
+    lost = lost or [
+        each for feature in features(project.spec.deployment) for each in feature.acknowledge_alone(project)
+    ]
     show(Result([f"acknowledged the loss of {each}" for each in lost] or ["no loss to acknowledge"]))
 
 

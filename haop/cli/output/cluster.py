@@ -34,6 +34,8 @@ def started(
 
 
 def connection_lines(cluster: Cluster) -> Iterator[Part]:
+    if not cluster.deployment.manages_nodes:  # the application connects as it always has
+        return
     if service := cluster.project.spec.application.service:
         # Its containers lack the certificate that these URLs name, and its folder may have another .env.
         yield styled(f"connect: your application to {service}, as before; other clients: haop dsn", "dim")
@@ -45,6 +47,9 @@ def connection_lines(cluster: Cluster) -> Iterator[Part]:
 
 
 def stopped(project: Project, services: Sequence[str], *, volumes: bool) -> Result:
+    if container := project.spec.container:
+        warning = f"{container} was not touched; it has no new backups and no alerts until the next haop up"
+        return Result([f"stopped {', '.join(services) or 'nothing'}", styled(warning, "yellow", err=True)])
     deleted = f"deleted all data of {project.spec.name}" if volumes else "nothing was running"
     lines: list[Part] = [Text(f"stopped {', '.join(services)}" if services else deleted)]
     if volumes and (kept := ", ".join(project.spec.application.volumes.values())):

@@ -23,6 +23,7 @@ class SidecarContext:
     voters: tuple[Endpoint, ...]  # the members of etcd; none on one machine
     tunnels: bool  # whether endpoints reach the nodes through the tunnels of their hosts
     own_network: bool  # whether the nodes are on a Compose network, not on the host's network
+    manages_nodes: bool = True  # else the node is the user's container, whose address only the guard knows
     image: str  # of the nodes
     postgres: int  # their major version
     database: str

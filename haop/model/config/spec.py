@@ -8,10 +8,11 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
-from haop.model.config import limits
+from haop.model.config import container, limits
 from haop.model.config.application import ApplicationSpec, endpoint_volume_of
+from haop.model.config.container import ContainerSpec
 from haop.model.config.databases import (
     SQL_NAME,
     SQL_NAME_RULE,
@@ -55,10 +56,16 @@ from haop.model.versions import POSTGRES_VERSIONS as POSTGRES_VERSIONS  # noqa: 
 from haop.model.versions import VERSIONS
 
 NODES_AT_LEAST, NODES_AT_MOST = 2, 9
-RUNTIMES = ("compose", "local", "hosts")
+RUNTIMES = ("compose", "local", "hosts", "container")
 ENVIRONMENTS = ("test", "production")
 
-_IGNORED = {"local": (), "compose": ("local",), "hosts": ("guard", "local")}  # tables, by runtime
+_IGNORED = {
+    "local": (),
+    "compose": ("local",),
+    "hosts": ("guard", "local"),
+    "container": ("local",),
+}  # tables, by runtime
+_Spec = TypeVar("_Spec", bound="ClusterSpec")
 _OF_HOSTS = ("hosts", "etcd", "patroni")
 _WORD = re.compile(r"[A-Za-z]+")
 _ANY_FOLDER = re.compile(r".+", re.DOTALL)
@@ -150,6 +157,7 @@ class ClusterSpec:
     _hosts_endpoint: Sidecar | None = None  # see `application`
     pages: PagesSpec | None = None  # the application's pages that a drill requests
     hosts: HostsSpec = NO_HOSTS
+    container: ContainerSpec | None = None  # the user's own, which is then the only node
     ignored_keys: tuple[str, ...] = ()  # of haop.toml: valid, but without effect with this runtime
     whole: "ClusterSpec | None" = None  # of a follower: the cluster that it becomes
 
@@ -168,6 +176,11 @@ class ClusterSpec:
     @property
     def follows(self) -> bool:
         return self.whole is not None
+
+    @property
+    def managed_nodes(self) -> tuple[NodeSpec, ...]:
+        """The nodes that haop runs: all but a protected container."""
+        return self.nodes if self.deployment.manages_nodes else ()
 
     @property
     def resting(self) -> tuple[str, ...]:
@@ -327,6 +340,8 @@ class ClusterSpec:
         postgres, drills = top.table("postgres", required=False), top.table("drills", required=False)
         runtime = cluster.choice("runtime", RUNTIMES, "local")
         top.over_hosts = runtime == HOSTS.runtime
+        if not (manages_nodes := DEPLOYMENTS[runtime].manages_nodes):
+            container.refuse_cluster_keys(document)
         engine = (cluster.matching("engine", _WORD, "the name of an engine") or "streaming").lower()
         _check_engine(engine, runtime)
         if runtime != HOSTS.runtime and (key := next((name for name in _OF_HOSTS if name in top.values), None)):
@@ -334,7 +349,7 @@ class ClusterSpec:
         require_tls = database.flag("require_tls", default=top.over_hosts)
         hosts_spec = HostsSpec.from_tables(top, require_tls=require_tls) if top.over_hosts else NO_HOSTS
         sidecars = _sidecars(top, kinds or (), runtime, hosts_spec)
-        nodes = _nodes(top, hosts_spec)
+        nodes = _nodes(top, hosts_spec) if manages_nodes else ()
         for name in (node.name for node in nodes if node.name.startswith("notify-")):
             sidecars.pop(name, None)  # an earlier release allowed that name; its host does without a standby
         hosts_endpoint = sidecars.pop(ENDPOINT, None) if hosts_spec else None  # no host of haop.toml is its own
@@ -375,6 +390,7 @@ class ClusterSpec:
             pages=PagesSpec.of(top, sidecars, runtime) if kinds is not None else None,
             ignored_keys=tuple(f"{table}.{key}" for table in _IGNORED[runtime] for key in document.get(table, ())),
         )
+        spec = spec if manages_nodes else _with_container(spec, top)
         if spec.sync_strict and spec.durability is not Durability.SYNC:
             raise SpecError("cluster.sync_strict", 'only with durability = "sync"; set that, or remove this key')
         check_fast_failover(hosts_spec, spec.nodes, sync_strict=spec.sync_strict)
@@ -408,6 +424,17 @@ def upgrade_hint(found: str, wanted: int) -> str:
     return f"; then: haop upgrade --to {wanted}" if found.isdigit() and int(found) < wanted else ""
 
 
+def _with_container(spec: _Spec, top: Table) -> _Spec:
+    """Return the specification with the container of `[container]` as its only node."""
+    return replace(
+        spec,
+        container=ContainerSpec.from_table(top.table(container.TABLE)),
+        engine="observer",
+        nodes=(NodeSpec(container.NODE, 5432),),
+        compose=replace(spec.compose, image=container.image_name(spec.name, spec.postgres)),
+    )
+
+
 def _nodes(top: Table, hosts_spec: HostsSpec) -> tuple[NodeSpec, ...]:
     tables = top.tables("nodes")
     if not NODES_AT_LEAST <= len(tables) <= NODES_AT_MOST:
@@ -439,7 +466,7 @@ def _sidecars(top: Table, kinds: Iterable[type[Sidecar]], runtime: str, hosts_sp
         table = kind.table or kind.name
         given = table in top.values
         if kind.needs_guard_service and not hosts_spec:
-            if not any(each.is_guard for each in found.values()):
+            if runtime not in kind.runtimes or not any(each.is_guard for each in found.values()):
                 continue
             notifies(top, has_keys=False)
         parsed = None

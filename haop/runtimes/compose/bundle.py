@@ -76,7 +76,8 @@ def variables(project: Project) -> list[str]:
 def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
     """Return the files of the bundle, by folder: one for each volume, and some for the state directory."""
     spec, stack = project.spec, {**applied.read_folder(project.stack)}
-    stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
+    if hba:
+        stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
     names = (*(node.name for node in spec.nodes), *spec.sidecars)
     secrets = {name: applied.read_folder(SERVICE_SECRETS.named(name).path(project)) for name in names}
     folders = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}

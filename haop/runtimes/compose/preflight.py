@@ -51,7 +51,7 @@ class PullFailed(Refused):
 def published_ports(spec: ClusterSpec) -> dict[str, int]:
     """Return the published port of every service that has one."""
     sidecars = {name: each.port for name, each in spec.sidecars.items() if each.port and not each.adopted_service}
-    return {node.name: node.port for node in spec.nodes} | sidecars
+    return {node.name: node.port for node in spec.managed_nodes} | sidecars
 
 
 def check(project: Project, containers: "Containers", identity: str, settings: str) -> None:

@@ -23,6 +23,7 @@ from haop.docker.port_errors import PortNotPublished
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
+from haop.model.config.container import IMAGE_PREFIX
 from haop.model.config.sidecar import LINK, LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.docker_resource import DockerResource
@@ -55,7 +56,7 @@ from haop.system.tolerance import tolerated
 _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
 # A prune may remove the name that haop has given to a user's image. Temporary containers need it, and cannot pull it.
-_SECOND_NAMES = ("haop-adopted-", "haop-follower:")
+_SECOND_NAMES = ("haop-adopted-", "haop-follower:", IMAGE_PREFIX)
 _GRACE_SECONDS = 10  # Docker's default
 _EVENT_SECONDS = 1.0  # until Docker has reported a request
 # A server that has not started yet reads the files anyway.
@@ -170,6 +171,10 @@ class ComposeRuntime(Runtime):
         return ContainerNetworks(self.stack.containers, self._spec.name, hosts, self._spec.compose.networks)
 
     @property
+    def _network_names(self) -> Sequence[str]:
+        return self._networks.names
+
+    @property
     def networks(self) -> Sequence[str]:
         """The client addresses for `pg_hba.conf`: the container's own networks, whose addresses Docker chooses."""
         return ("samenet",)
@@ -224,8 +229,8 @@ class ComposeRuntime(Runtime):
         Returns the running services that are outdated, and so need a restart.
         """
         docker_resources.restore_images(self.stack, services, step)
-        outdated = self.stack.creator.create_all(services, self._networks.names, step)
-        docker_resources.restore_networks(self.stack, services, self._networks.names)
+        outdated = self.stack.creator.create_all(services, self._network_names, step)
+        docker_resources.restore_networks(self.stack, services, self._network_names)
         project_folder.claim(self.stack.project)
         with tolerated("haop status may not name a part that is removed", HaopError, OSError):
             docker_resources.record_in_use(self.stack.project, self.stack.containers)
@@ -233,7 +238,7 @@ class ComposeRuntime(Runtime):
 
     def missing_resources(self) -> Mapping[str, set[DockerResource]]:
         """Return the Docker resources that were removed since the services were created, by service."""
-        return docker_resources.find_missing(self.stack.project, self.stack.containers, self._networks.names)
+        return docker_resources.find_missing(self.stack.project, self.stack.containers, self._network_names)
 
     def origins(self) -> Sequence[Path]:
         """Return the project folders from which the containers were created, the oldest first."""
@@ -346,7 +351,7 @@ class ComposeRuntime(Runtime):
             node,
             job,
             report,
-            network=self._networks.names[1],
+            network=self._network_names[1],
             secrets={secrets: "/run/secrets"}
             if is_applied
             else {str(files / name): f"/run/secrets/{name}" for name in ("passfile", "superuser_password", "ca.crt")},
@@ -523,15 +528,15 @@ class ComposeRuntime(Runtime):
         self, names: Sequence[str], *, follow: bool = False, since: datetime | None = None, newest_first: bool = False
     ) -> Iterator[LogLine]:
         """Yield the log entries of the named services whose containers still exist."""
-        existing = {name: found for name in names if (found := self.stack.containers.inspect(name))}
+        existing = {name: found for name in names if (found := self.containers(name).inspect(name))}
         if not newest_first:
-            logs = dict.fromkeys(existing, self.stack.containers)
+            logs = {name: self.containers(name) for name in existing}
             # Saves `haop status` a request: a container that has never stopped has seen no power cut.
             intact = [name for name, found in existing.items() if since and not container_logs.has_stopped(found)]
             yield from container_logs.merged(logs, follow=follow, since=since, intact=intact)
         else:
             for name in existing:
-                yield from container_logs.newest_first(self.stack.containers, name)
+                yield from container_logs.newest_first(self.containers(name), name)
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         """Yield each exit of these nodes' containers as it happens, until the event is set."""
@@ -591,7 +596,7 @@ class ComposeRuntime(Runtime):
         for name in names - (set() if volumes else self._spec.application.sidecars):
             containers.remove(name)  # without the network an adopted service could never start again
         file_workers.remove_all(containers)
-        networks = list(self._networks.names)
+        networks = list(self._network_names)
         if self._spec.application.shares_machine and not volumes:
             networks = networks[1:]
         for network in networks:

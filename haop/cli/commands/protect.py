@@ -1,0 +1,175 @@
+"""protect: backups and alerts for a container that stays as it is."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from haop.cli.commands import protection_options
+from haop.cli.commands.protection_options import BackupOption
+from haop.cli.dialogue import Terminal
+from haop.cli.opening import Reads, open_cluster
+from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
+from haop.cli.output import show
+from haop.errors import Refused
+from haop.model.hint import Hint
+
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+    from haop.protect.plan import Plan
+
+_EXAMPLE = "for example: haop protect db --backup /mnt/backups/shop"
+
+
+def register(app: typer.Typer) -> None:
+    app.command()(protect)
+
+
+def protect(
+    ctx: typer.Context,
+    container: Annotated[str | None, typer.Argument(metavar="CONTAINER", help="Compose service or container.")] = None,
+    backup: BackupOption = None,
+    name: Annotated[str | None, typer.Option(help="Name of haop's folder and containers; default: PROJECT-ha.")] = None,
+    database: Annotated[
+        str | None, typer.Option(help="Database of haop psql and of restored tables; default: POSTGRES_DB.")
+    ] = None,
+    accept_data: Annotated[
+        bool, typer.Option("--accept-data", help="Go on with other data in the container; set the backups aside.")
+    ] = False,
+    undo: Annotated[bool, typer.Option("--undo", help="Remove all that haop has added, but the backups.")] = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Add backups and alerts to a postgres container, with no restart.
+
+    In the folder of a Compose project, name its database service; anywhere else, name the container. It needs
+    PostgreSQL 15 or newer. The container and your Compose files stay as they are. haop adds its roles, its database,
+    three lines of pg_hba.conf and settings that a reload applies, and runs its own containers beside yours. It shows
+    the plan and asks first; on a terminal it also asks for an address for alerts. It ends with the first backup. If it
+    is interrupted, run the same command again.
+
+    For automatic failover, run haop adopt later: the same backups go on.
+
+    \b
+    Exit codes: 0 protected, 1 failed partway, 2 refused, 3 the status has warnings, 4 the database does not answer.
+
+    \b
+    Examples:
+      haop protect db --backup /mnt/backups/shop --dry-run
+      haop protect db --backup /mnt/backups/shop
+      haop protect shop-postgres --backup /mnt/backups/shop --yes
+      haop protect --accept-data
+      haop protect --undo
+    """
+    from haop.cli.output import protect as results
+    from haop.project import location
+    from haop.protect import command, plan
+
+    if (undo or accept_data) and ((undo and accept_data) or {backup, name, database} != {None}):
+        raise Refused(
+            "--undo and --accept-data take no other settings, nor each other", hint="see: haop protect --help"
+        )
+    if not (container or undo or accept_data):
+        raise Refused("name the Compose service or the container", hint=_EXAMPLE)
+    base, found = folder(ctx), None
+    if container:
+        found = plan.find_container(container, base)
+        root = plan.project_folder(found, base, name)
+        if not location.is_project(root):
+            if undo or accept_data:
+                raise Refused(
+                    f"no project in {base.resolve()} protects {found.name}",
+                    hint="change to the folder in which you protected it",
+                )
+            become_owner(base.resolve())
+            _begin(plan.examine(found, root, database), base, backup, Terminal(yes), dry_run=dry_run, as_json=as_json)
+            return
+        ctx.find_root().obj = root
+    cluster = open_cluster(ctx, changing="protect", reads=Reads.APPLIED if undo else Reads.FOLDER)
+    cluster = command.directed_at(cluster, found) if found else cluster
+    if undo:
+        _undo(cluster, Terminal(yes), dry_run=dry_run, as_json=as_json)
+    elif accept_data:
+        _accept_data(cluster, Terminal(yes), dry_run=dry_run, as_json=as_json)
+    else:
+        _require_same_options(cluster, base, backup, database)
+        show(
+            results.sentence(f"{cluster.project.root} protects {cluster.project.spec.container}", is_last=dry_run),
+            as_json,
+        )
+        if not dry_run:
+            show(results.protected(*command.resume(cluster, Terminal(yes))), as_json)
+
+
+def _begin(
+    planned: "Plan", base: Path, backup: str | None, terminal: Terminal, *, dry_run: bool, as_json: bool
+) -> None:
+    from haop.cli.output import protect as results
+    from haop.operations import init
+    from haop.protect import command, plan
+    from haop.system.dialogue import on_interrupt
+
+    may_ask = not (terminal.assumes_yes or dry_run or as_json)
+    protection = protection_options.choose(
+        backup, base, planned.root, may_ask=may_ask, warns=False, may_have_backups=True
+    )
+    if not protection.backup:
+        raise Refused("name a folder for the backups with --backup, best on another disk", hint=_EXAMPLE)
+    plan.require_own_backups(planned, protection.backup)
+    init.require_room(planned.root, command.project_files(planned, protection))
+    show(results.plan(planned, protection, is_last=dry_run), as_json)
+    if not dry_run:
+        terminal.confirm(f"Protect {planned.container.name}?")
+        with on_interrupt(
+            terminal.remark, lambda: "to go on, run the same command again; to go back: haop protect --undo"
+        ):
+            done = command.protect(planned, protection, terminal)
+        show(results.protected(*done), as_json)
+
+
+def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, database: str | None) -> None:
+    import os.path
+
+    from haop.backup.service import BackupService
+
+    repository = BackupService.of(cluster, running=False).archive.repository
+    hint = Hint(f"to change that, edit {cluster.project.root}/haop.toml; then: haop up", "up")
+    if backup is not None and os.path.realpath(base / os.path.expanduser(backup)) != os.path.realpath(repository):  # noqa: PTH111 - it never raises
+        raise Refused(f"the backups of this container are in {repository}", hint=hint)
+    if database not in {None, cluster.project.spec.database}:
+        raise Refused(f"this container is protected with the database {cluster.project.spec.database}", hint=hint)
+
+
+def _accept_data(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+    from haop.cli.output import protect as results
+    from haop.protect import command
+
+    why = command.other_data(cluster)
+    text = (
+        f"the container has other data: {why}\nplan: back up these data from here on. The earlier backups are "
+        "set aside, "
+        "and expire after backup.keep; until then haop copy restores them"
+    )
+    show(results.sentence(text if why else "the container has the data of the backups", is_last=dry_run), as_json)
+    if not dry_run:
+        if why:
+            terminal.confirm("Go on with the container's present data?")
+        show(results.protected(*(command.accept_data if why else command.resume)(cluster, terminal)), as_json)
+
+
+def _undo(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+    from haop.cli.output import protect as results
+    from haop.protect import command
+
+    command.require_removable(cluster)
+    container = cluster.project.spec.container
+    text = (
+        f"plan: remove haop's containers, its files in {cluster.project.root}, and its roles, database, rules "
+        "and settings "
+        f"in {container}. The database keeps running, and the backups stay"
+    )
+    show(results.sentence(text, is_last=dry_run), as_json)
+    if not dry_run:
+        terminal.confirm("End the backups and alerts?")
+        show(results.undone(str(container), command.undo(cluster, terminal)), as_json)

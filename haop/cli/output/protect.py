@@ -1,0 +1,79 @@
+"""The plans and results of `haop protect`."""
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+from haop.agent.maintenance import DATABASE
+from haop.backup.config import Offsite
+from haop.cli.output import Result, status
+from haop.cluster import Cluster
+from haop.operations.init import Protection
+from haop.operations.status import Assessment
+from haop.protect import setup
+from haop.protect.plan import Plan
+
+_ROLES = ("haop_admin", "haop_replicator", "haop_monitor", setup.GROUP)
+_PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop", "summarize_wal": "for incremental backups"}
+
+
+def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
+    """Return all that haop will add; as a document only if nothing follows."""
+    document = {
+        "container": planned.container.name,
+        "postgres": planned.spec.postgres,
+        "folder": str(planned.root),
+        "repository": protection.backup,
+        "roles": _ROLES,
+        "database": DATABASE,
+        "hba_file": planned.facts.value("hba_file"),
+        "hba_lines": setup.RULES,
+        "settings": planned.facts.missing_settings,
+    }
+    return Result(_plan_lines(planned, protection), document if is_last else None)
+
+
+def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
+    facts = planned.facts
+    yield f"plan: protect {planned.container.name} (PostgreSQL {planned.spec.postgres}), with no restart"
+    yield "in the database, haop adds:"
+    yield f"  roles     {_ROLES[0]} (a superuser), {', '.join(_ROLES[1:])}"
+    yield f"  database  {DATABASE}"
+    yield from (f"  setting   {name} = {value} ({_PURPOSES[name]})" for name, value in facts.missing_settings.items())
+    if facts.can_add_rules:
+        yield f"  rules     at the top of {facts.value('hba_file')}:"
+        yield from (f"    {rule}" for rule in setup.RULES)
+    yield "beside it:"
+    yield f"  backups   {protection.backup}"
+    yield f"  services  {planned.spec.name}-backup-1; {planned.spec.name}-guard-1, with Docker's socket"
+    yield f"  folder    {planned.root}"
+    if facts.edited:
+        yield f"note: the reload also applies your own changes of {', '.join(facts.edited)}"
+    if protection.is_same_disk:
+        yield "note: the backups are on the disk of the database; if it fails, both are gone"
+    yield "to remove all but the backups: haop protect --undo"
+
+
+def sentence(text: str, *, is_last: bool) -> Result:
+    """Return a plan of one sentence; as a document only if nothing follows."""
+    return Result([text], {"plan": text} if is_last else None)
+
+
+def protected(cluster: Cluster, assessment: Assessment) -> Result:
+    """Return the status and, unless it has problems, the next steps."""
+    found = status.result(cluster.project.spec, assessment)
+    return found._replace(text=chain(found.text, () if found.exit_code else _next_steps(cluster)))
+
+
+def _next_steps(cluster: Cluster) -> Iterator[str]:
+    project = cluster.project
+    yield f"\n{project.spec.container} is protected; uploads and other files are not"
+    yield "  try a restore:  haop drill restore"
+    yield "  find a mistake: haop backup changes"
+    if not cluster.is_monitored:
+        yield f"  get alerts:     see [notify] in {project.root.name}/haop.toml"
+    if Offsite.name not in project.spec.sidecars:
+        yield f"  keep a copy:    see [offsite] in {project.root.name}/haop.toml"
+
+
+def undone(container: str, left: Sequence[str]) -> Result:
+    return Result([f"{container} is no longer protected", *(f"kept: {each}" for each in left)], {"kept": left})

@@ -1,0 +1,54 @@
+"""Findings about the server of a protected container, which haop neither starts nor configures. Pure."""
+
+from collections.abc import Iterator
+
+from haop.model.config.container import ContainerSpec
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint, only_up
+from haop.model.service import State
+from haop.model.status import FULL, ClusterStatus, Unreachable, refusal_hint, refusal_message
+
+
+def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]:
+    """Yield the one reason for which haop sees no primary with the data of the backups, if there is one."""
+    (node,) = status.nodes
+    if why := node.service.other_data:
+        yield Finding(
+            code="other-data",
+            severity=Severity.ERROR,
+            message=f"{container} has other data than its backups: {why}; these data are not backed up",
+            hint=Hint(
+                "to get the backed-up data back: haop restore --latest; to go on with the new data: haop "
+                "protect --accept-data",
+                "restore",
+            ),
+        )
+    elif isinstance(node, Unreachable) and node.refuses:
+        hint: str = only_up("set up haop's roles and rules again")
+        code = "refuses-haop"
+        if node in status.blocked:
+            code, hint = "port-blocked", refusal_hint(node)
+        elif node.code == FULL:
+            code, hint = "connections-full", "close sessions, or raise max_connections"
+        yield Finding(code=code, severity=Severity.ERROR, node=node.name, message=refusal_message(node), hint=hint)
+    elif isinstance(node, Unreachable):
+        reason = "it has no container" if node.service.state is State.ABSENT else node.reason
+        message = f"{container} does not answer: {reason}"
+        yield Finding(code="no-primary", severity=Severity.ERROR, message=message, hint=_remedy(container, node))
+    elif not status.primary:
+        hint = "promote it: SELECT pg_promote()"
+        yield Finding(code="no-primary", severity=Severity.ERROR, message=f"{container} is a standby", hint=hint)
+
+
+def _remedy(container: ContainerSpec, node: Unreachable) -> str:
+    restore = Hint(f"see why: haop logs --node {node.name}; if its data are damaged: haop restore --latest", "restore")
+    match node.service.state:
+        case State.ABSENT:
+            start = "run it again" if container.name else f"start it: {container.start_command}"
+            return f"{start}; if it has another name: haop protect NAME"
+        case State.PAUSED:
+            return f"docker unpause {container.name}" if container.name else "docker compose unpause"
+        case State.STOPPED if not node.service.is_restarting:
+            return f"start it: {container.start_command}; if it ends again, " + restore
+        case _:
+            return restore

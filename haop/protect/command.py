@@ -1,0 +1,173 @@
+"""The steps of `haop protect`, `haop protect --accept-data` and `haop protect --undo`."""
+
+import shutil
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+
+from haop.adoption.facts import OldContainer
+from haop.application import gitignore
+from haop.backup import post_restore
+from haop.backup.config import Archive, Offsite
+from haop.backup.layout import SWITCHING
+from haop.backup.service import BackupService, concise_errors
+from haop.cluster import Cluster
+from haop.errors import HaopError, Refused
+from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
+from haop.model.hint import only_up
+from haop.model.settings import ARCHIVE
+from haop.operations import down, init, status, up
+from haop.operations.apply import apply
+from haop.operations.init import Protection
+from haop.project import CONFIG, ENV, STACK, Edit, load, locks, migration, rendering, toml_text
+from haop.project.audit import audited, record
+from haop.protect import setup
+from haop.protect.plan import Plan, selector
+from haop.protect.records import Verdict
+from haop.protect.runtime import ContainerRuntime
+from haop.protect.server import is_running
+from haop.state.record import DOT_HAOP
+from haop.system.programs import defer_signals
+from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
+
+
+def project_files(plan: Plan, protection: Protection) -> dict[str, str]:
+    """Return the content of the new project's files, by name."""
+    return {
+        **init.with_protection(rendering.project_files(plan.spec), protection),
+        gitignore.NAME: gitignore.text(plan.spec),
+    }
+
+
+def protect(plan: Plan, protection: Protection, progress: Progress) -> tuple[Cluster, status.Assessment]:
+    """Write the project, start its services, and take the first backup. If the start fails, nothing is left."""
+    cluster = Cluster.of(init.write_project(plan.root, project_files(plan, protection), protection))
+    migration.migrate_if_needed(cluster.project)
+    with locks.hold_project(cluster.project, "protect"):
+        try:
+            assessment = up.up(cluster, progress)
+        except HaopError as error:
+            with (
+                defer_signals(),
+                tolerated(f"parts of haop may be left; to remove them: haop -C {plan.root} protect --undo"),
+            ):
+                undo(Cluster.of(load(plan.root)), NO_PROGRESS)
+                error.hint = f"{plan.container.name} is as it was; remove the cause, then repeat this command"
+            raise
+        record(cluster.project, "protect", plan.container.name, node=NODE)
+        return _with_first_backup(plan.root, assessment, progress)
+
+
+def resume(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
+    """Do what `haop up` does, and take a backup if none can be restored. Only haop's own services may restart."""
+    return _with_first_backup(cluster.project.root, up.up(cluster, progress, lambda _plan: True), progress)
+
+
+def _with_first_backup(
+    root: Path, assessment: status.Assessment, progress: Progress
+) -> tuple[Cluster, status.Assessment]:
+    cluster = Cluster.of(load(root))
+    if not cluster.engine.observe().sender(ARCHIVE):  # a finding says why
+        return cluster, assessment
+    post_restore.take_first_backup(cluster, progress)
+    return cluster, status.observe(cluster)
+
+
+def directed_at(cluster: Cluster, found: OldContainer) -> Cluster:
+    """Return the project with this container in `haop.toml`. Refuses while the one that it names still exists."""
+    spec = cluster.project.spec
+    if spec.container == selector(found):
+        return cluster
+    if (present := _runtime(cluster).server.inspect()) and present["Id"] != found.id:
+        raise Refused(
+            f"{cluster.project.root} protects {spec.container}", hint="choose a name for a second project: --name"
+        )
+    keys = asdict(selector(found)).items()
+    edits = [partial(toml_text.with_key, table=TABLE, key=key, value=value) for key, value in keys]
+    return cluster.edited(*(Edit(CONFIG, edit) for edit in edits))
+
+
+def other_data(cluster: Cluster) -> str | None:
+    """Return why the container's data are not those of the backups; None if they are.
+
+    Raises:
+        Refused: that is unknown.
+    """
+    runtime, archive = _runtime(cluster), BackupService.of(cluster, running=False).archive
+    _require_running(cluster)
+    with suppress(OSError):
+        if Path(archive.repository, SWITCHING).exists():
+            return "an earlier call was interrupted"
+    if (examined := runtime.server.examine(again=True)).verdict is Verdict.UNKNOWN:
+        raise Refused(f"haop cannot compare the data with the backups: {examined.why}", hint=only_up())
+    return examined.why if examined.has_other_data else None
+
+
+def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
+    """Set the existing backups aside in the repository, and begin those of the container's present data."""
+    runtime = _runtime(cluster)
+    inside = runtime.server.client()
+    major = int(inside.sql("SHOW server_version_num")) // 10000
+    if major != cluster.project.spec.postgres:
+        cluster = cluster.edited(
+            Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="postgres", value=major))
+        )
+    facts = setup.ServerFacts.read(inside)
+    setup.require_possible(facts, inside.container.name)
+    with audited(cluster.project, "protect --accept-data", node=NODE), defer_signals():
+        for name in (Offsite.name, Archive.name):
+            runtime.stop(name)
+        cluster, _ = apply(cluster, progress)
+        with progress.step("set the earlier backups aside"), concise_errors():
+            service = BackupService.of(cluster, running=False)
+            for _line in service.run_isolated(("switch", facts.system, "anew"), lambda _: None, node=service.name):
+                pass
+    return resume(Cluster.of(cluster.project), progress)
+
+
+def require_removable(cluster: Cluster) -> None:
+    """Refuse while the container is stopped: haop's roles could not be removed."""
+    if _runtime(cluster).server.inspect():
+        _require_running(cluster)
+
+
+def undo(cluster: Cluster, progress: Progress) -> list[str]:
+    """Remove haop's services, what it has added to the server, and the project's files. Return what is left."""
+    runtime, spec, root = _runtime(cluster), cluster.project.spec, cluster.project.root
+    left = [f"the backups in {BackupService.of(cluster, running=False).archive.repository}"]
+    down.down(cluster, progress, volumes=True, report=lambda _: None)
+    if runtime.server.inspect():
+        with progress.step("remove haop's roles, database, rules and settings"):
+            left += setup.remove(runtime.server.client(), cluster.secrets)
+    else:
+        left.append(f"haop's roles in the data of {spec.container}, which has no container")
+    runtime.stack.containers.untag(f"{IMAGE_PREFIX}{spec.name}")
+    left += [f"the volume {name}, with the data from before a restore" for name in runtime.kept_volumes()]
+    for name in (STACK, DOT_HAOP):
+        shutil.rmtree(root / name, ignore_errors=True)
+    if cluster.secrets.values.get("OFFSITE_PASSWORD"):
+        return [*left, f"{CONFIG} and {ENV} in {root}: only OFFSITE_PASSWORD opens the offsite backups"]
+    for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME):
+        (root / name).unlink(missing_ok=True)
+    with suppress(OSError):  # it has files of the user
+        root.rmdir()
+    return left
+
+
+def _require_running(cluster: Cluster) -> None:
+    runtime, container = _runtime(cluster), cluster.project.spec.container
+    if container and not is_running(runtime.server.inspect()):
+        raise Refused(
+            f"{container} does not run", hint=f"start it: {container.start_command}; then repeat this command"
+        )
+
+
+def _runtime(cluster: Cluster) -> ContainerRuntime:
+    if not isinstance(cluster.runtime, ContainerRuntime):
+        raise Refused(
+            f"{cluster.project.root} is a cluster, and not the project of a protected container",
+            hint="see it: haop status",
+        )
+    return cluster.runtime

@@ -1,0 +1,61 @@
+"""The guard of a protected container. It follows the container and sends the alerts, and never acts on the database.
+
+No failover can be delayed here, so the monitoring runs in the same process, which halves the memory.
+"""
+
+import threading
+from functools import partial
+
+from haop.cluster import Cluster, trends
+from haop.errors import HaopError
+from haop.guard import failed_services, process
+from haop.guard.lifetime import Lifetime
+from haop.guard.problems import Problems, describe_error, run_supervised
+from haop.model.settings import ARCHIVE
+from haop.protect.runtime import ContainerRuntime
+from haop.system.clock import scaled
+
+_LOOK_SECONDS, _LOOKS_FOR_A_SESSION = 2.0, 15
+
+
+def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> None:
+    """Run until the event is set, another guard has taken over, or the configuration has changed."""
+    problems = Problems()
+    lifetime = Lifetime(cluster.project, lock, lambda subject, error: problems.report(subject, describe_error(error)))
+    lifetime.begin(until, problems)
+    threads = {
+        "container": partial(_follow_container, cluster, until),
+        "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
+        "trends": partial(_sample_trends, cluster, until),
+    }
+    if cluster.is_monitored:
+        from haop.monitoring import of_guard  # noqa: PLC0415 - it takes memory
+
+        threads["monitoring"] = partial(of_guard.run, cluster, until.wait)
+    for name, work in threads.items():
+        run_supervised(name, work, until, problems)
+    while not until.is_set() and lifetime.goes_on(next(iter(problems.current()), None)):
+        try:
+            process.write_status(cluster.project, {"doing": process.IDLE, "problems": problems.current()})
+        except (HaopError, OSError) as error:
+            problems.report("status", describe_error(error))
+        until.wait(_LOOK_SECONDS)
+    until.set()
+    lifetime.end()
+
+
+def _follow_container(cluster: Cluster, until: threading.Event) -> None:
+    """Examine the server after each start of its container, and now and then if no WAL arrives."""
+    assert isinstance(cluster.runtime, ContainerRuntime)
+    server = cluster.runtime.server
+    for _ in range(_LOOKS_FOR_A_SESSION):
+        server.examine()
+        if until.wait(_LOOK_SECONDS):
+            return
+    if not cluster.engine.observe().sender(ARCHIVE):  # an image may restart PostgreSQL within the container
+        server.examine(again=True)
+
+
+def _sample_trends(cluster: Cluster, until: threading.Event) -> None:
+    trends.sample(cluster)
+    until.wait(scaled(trends.INTERVAL_SECONDS))

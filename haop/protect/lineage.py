@@ -1,0 +1,69 @@
+"""Decides whether a server continues the WAL of a repository. Pure.
+
+The system identifier is not enough, nor is the position: an old copy of the volume has the same identifier, and soon
+writes past the end of the archive. So the last archived bytes are compared with the server's own segment. The archive
+gets only flushed WAL, which a crash does not take from the server.
+"""
+
+from dataclasses import dataclass
+from typing import Self
+
+from haop.protect.records import Verdict
+
+
+@dataclass(frozen=True, slots=True)
+class WalEnd:
+    """The end of the WAL in a repository."""
+
+    system: str = ""  # empty: the repository is new
+    segment: str = ""  # empty: it has no WAL
+    start: int = 0  # the segment's position
+    offset: int = 0  # of `content` in the segment
+    content: bytes = b""
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read the output of `backup.sh wal_end`."""
+        match text.split():
+            case [system, segment, start, offset, *digits]:
+                name = f"{int(segment, 16):024X}"  # it becomes a part of a superuser's script
+                return cls(system, name, int(start), int(offset), bytes.fromhex("".join(digits)).rstrip(b"\0"))
+            case words:
+                return cls("".join(words))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerWal:
+    """The result of `sql/wal.sql`."""
+
+    system: str
+    major: int
+    timeline: int
+    position: int
+    content: str | None  # in hexadecimal, at the place of `WalEnd.content`; None: the server lacks that segment
+    started: str
+    port: int
+
+
+def judge(end: WalEnd, server: ServerWal, postgres: int, before: Verdict) -> tuple[Verdict, str]:
+    """Return whose data a server has, and the reason; `before` is the last verdict that was certain."""
+    if server.major != postgres:
+        return Verdict.FOREIGN, f"it runs PostgreSQL {server.major}, and the backups are of {postgres}"
+    if end.system and end.system != server.system:
+        return Verdict.FOREIGN, "the database was initialised again, as after docker compose down --volumes"
+    if end.segment and _lacks_wal(end, server, was_older=before is Verdict.OLDER):
+        return Verdict.OLDER, "it lacks the latest archived WAL, as an old copy of the volume does"
+    return Verdict.OWN, ""
+
+
+def _lacks_wal(end: WalEnd, server: ServerWal, *, was_older: bool) -> bool:
+    if server.timeline != (timeline := int(end.segment[:8], 16)):
+        return server.timeline < timeline  # a restore begins a higher one
+    if server.position < end.start + end.offset + len(end.content):
+        return True
+    if server.content is None:  # a gap; the archive keeps all that it has, and takes a new backup
+        return was_older
+    # After a power cut the archive may have zeros where it had not flushed.
+    return any(
+        ours and ours != theirs for ours, theirs in zip(end.content, bytes.fromhex(server.content), strict=False)
+    )

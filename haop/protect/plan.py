@@ -1,0 +1,179 @@
+"""Examines a container for `haop protect`, and plans what is added to it. Changes nothing."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from haop.adoption import problems
+from haop.adoption.container import connect_client
+from haop.adoption.facts import OldContainer, OldServer, Remark
+from haop.adoption.plan import default_name
+from haop.application import compose_project
+from haop.backup import folder as repository_folder
+from haop.backup.layout import IDENTIFIER
+from haop.docker import helpers, volumes
+from haop.docker.containers import IDENTITY, Containers
+from haop.docker.engine import translate_errors
+from haop.errors import Refused
+from haop.model.config.container import ContainerSpec
+from haop.model.config.databases import SQL_NAME
+from haop.model.config.deployment import CONTAINER
+from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
+from haop.model.settings import ARCHIVE
+from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
+from haop.project import loading, location
+from haop.protect import client, setup
+from haop.protect.client import ContainerClient
+from haop.protect.setup import ServerFacts
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """A container that can be protected, and the project for it."""
+
+    root: Path
+    container: OldContainer
+    spec: ClusterSpec  # only for the templates of the new project
+    facts: ServerFacts
+
+
+def find_container(reference: str, base: Path) -> OldContainer:
+    """Return the container with that name, or that of the service in the Compose project of the folder `base`."""
+    with connect_client() as docker:
+        docker.require_capable()
+        found = docker.find(reference, base)
+    is_here = found.project is not None and Path(found.project.folder).resolve() == base.resolve()
+    if reference == found.service != found.name and not is_here and compose_project.default_file(base):
+        raise Refused(
+            f"this folder's Compose project has no container of {reference}; {found.name} belongs to another one",
+            hint=f"start it: docker compose up --detach; for the other one: haop protect {found.name}",
+        )
+    if found.managed_by_haop:
+        raise Refused(
+            f"{found.name} belongs to a cluster of haop",
+            hint=Hint("for backups, add [backup] to its haop.toml; then: haop up", "up"),
+        )
+    return found
+
+
+def selector(found: OldContainer) -> ContainerSpec:
+    """Return how to find the container again. A service outlasts the names of its containers."""
+    return (
+        ContainerSpec(project=found.stack, service=found.service) if found.project else ContainerSpec(name=found.name)
+    )
+
+
+def project_folder(found: OldContainer, base: Path, name: str | None) -> Path:
+    """Return the folder that protects the container, or will. Within a protected project, that is the one."""
+    if name:
+        return base.resolve() / name
+    if base.resolve() in location.protected_projects(base.resolve().parent):
+        return base.resolve()
+    for folder in location.protected_projects(base.resolve()):
+        if (project := loading.peek(folder)) and project.spec.container == selector(found):
+            return folder
+    return base.resolve() / default_name(found)
+
+
+def examine(found: OldContainer, root: Path, database: str | None) -> Plan:
+    """Return the plan for a container that is not protected yet.
+
+    Raises:
+        Refused: it cannot be protected; the hint has what to change.
+    """
+    if not found.running:
+        raise Refused(f"{found.name} does not run", hint=f"start it: {selector(found).start_command}")
+    if found.version and found.needs_dump:
+        raise Refused(
+            f"{found.name} has PostgreSQL {found.version}; haop protects {SUPPORTED}",
+            hint=Hint(
+                f"upgrade it; or copy it into a cluster of a newer version: haop adopt {found.service or found.name}",
+                "adopt",
+            ),
+        )
+    containers = Containers(root.name, "not made yet")
+    inside = ContainerClient(containers, found.id)
+    server = inside.docker.query_catalogue(found)
+    facts = ServerFacts.read(inside)
+    for problem, hint in _problems(found, server, facts):
+        raise Refused(f"{found.name} cannot be protected: {problem}", hint=hint)
+    setup.require_possible(facts, found.name)
+    _require_route(containers, found, server, facts)
+    if helpers.labelled(containers, f"com.docker.compose.project={root.name}"):
+        raise Refused(
+            f"there already is a Compose project named {root.name}",
+            hint="choose another name: --name; if its folder is lost: haop join",
+        )
+    name, owner = _application(found, server, database)
+    spec = ClusterSpec(
+        name=root.name,
+        postgres=server.major,
+        runtime=CONTAINER.runtime,
+        container=selector(found),
+        database=name,
+        owner=owner,
+        nodes=(),
+        parameters={},
+    )
+    return Plan(root=root, container=found, spec=spec, facts=facts)
+
+
+def _problems(found: OldContainer, server: OldServer, facts: ServerFacts) -> Iterator[tuple[str, str]]:
+    if server.major not in POSTGRES_VERSIONS:
+        yield f"it has PostgreSQL {server.major}", f"this haop protects {SUPPORTED}"
+    if server.in_recovery:
+        yield "it is a standby", "protect its primary"
+    if server.tablespaces:
+        yield (
+            f"tablespaces cannot be backed up ({', '.join(server.tablespaces)})",
+            "move their tables to pg_default, and drop them",
+        )
+    if Path(server.data) != Path(found.environment.get("PGDATA", "")):
+        yield "PGDATA does not name its data directory", f"give the container this variable: PGDATA={server.data}"
+    if ARCHIVE in facts.senders:
+        yield "another project of haop protects it", "use the folder of that project; if it is lost: haop join"
+
+
+def _require_route(containers: Containers, found: OldContainer, server: OldServer, facts: ServerFacts) -> None:
+    with translate_errors(f"inspect {found.name}"):
+        details = containers.client.inspect_container(found.id)
+    if not client.routes(containers, details, server.port, is_local=False):
+        hint = f'if Docker is rootless or in a virtual machine, publish the port: ports: ["127.0.0.1::{server.port}"]'
+        if facts.value("listen_addresses") != "*":
+            hint = "add this to the end of the container's command, and restart the container: -c listen_addresses='*'"
+        raise Refused(f"{found.name} was not changed: this machine cannot reach its port {server.port}", hint=hint)
+
+
+def _application(found: OldContainer, server: OldServer, requested: str | None) -> tuple[str, str]:
+    """Return the default database and role of commands. All databases are backed up, so a doubt refuses nothing."""
+    database = problems.application_database(found, server, requested)
+    if isinstance(database, Remark):
+        usable = [each for each in server.databases if SQL_NAME.fullmatch(each.name) and each.name not in server.closed]
+        if requested is not None or not usable:
+            raise Refused(f"{found.name}: {database.message}", hint=database.hint)
+        database = min(usable, key=lambda each: each.name == "postgres")
+    owner = server.role(database.owner)
+    return database.name, database.owner if owner and owner.login and SQL_NAME.fullmatch(owner.name) else found.login
+
+
+def require_own_backups(plan: Plan, repository: str) -> None:
+    """Refuse a repository that another project writes to, or that has the backups of another database."""
+    if not (Path(repository).is_dir() and repository_folder.has_backups(Path(repository))):
+        return
+    containers = Containers(plan.spec.name, None)
+    is_used = any(IDENTITY in each["Labels"] for each in volumes.writers(containers.client, repository))
+    if (
+        is_used
+        or (helpers.read_volume(containers, repository, IDENTIFIER) or b"").strip() != plan.facts.system.encode()
+    ):
+        hint = Hint(
+            "; to restore them here, then name their folder under [backup] in haop.toml: haop up --yes, haop "
+            "restore --latest",
+            "up",
+            "restore",
+        )
+        raise Refused(
+            f"--backup: {repository} has the backups of another database",
+            hint="choose an empty folder" + ("" if is_used else hint),
+        )

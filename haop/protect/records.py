@@ -1,0 +1,64 @@
+"""What haop stores about a protected container."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from haop.state.record import Deleted, Record
+
+
+class Verdict(StrEnum):
+    """Whose data the container has."""
+
+    UNKNOWN = "unknown"
+    OWN = "own"  # they continue the archived WAL
+    OLDER = "older"  # a copy that lacks archived WAL
+    FOREIGN = "foreign"  # initdb has made them
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Examination:
+    """The result of comparing a running server with the backups."""
+
+    of: str = ""  # the starts of the container and of the backup service for which it holds
+    verdict: Verdict = Verdict.UNKNOWN
+    why: str = ""  # for any verdict but OWN
+    host: str = "127.0.0.1"  # from this machine
+    port: int = 0  # libpq refuses 0 without any attempt
+
+    @property
+    def has_other_data(self) -> bool:
+        return self.verdict in {Verdict.OLDER, Verdict.FOREIGN}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """The Compose service from which the container was last created."""
+
+    project: dict[str, Any]  # the fields of `ComposeProject`
+    service: str
+    volume: str | None  # with the data directory
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Swap:
+    """A replacement of the container's data directory that has begun."""
+
+    volume: str  # or a folder of this machine
+    path: str  # of the data directory in it
+    stamp: str  # names the work folder, and the volume for the old data
+    is_decided: bool = False  # the restored files are in the work folder; before that, an interruption cancels it
+
+
+EXAMINATION = Record(
+    "container.json",
+    Examination,
+    about="The address of a protected container, and whose data it has.",
+    deleted=Deleted.WITH_DATA,
+)
+ORIGIN = Record("container-origin.json", Origin, about="The Compose service of a protected container.")
+SWAP = Record(
+    "container-swap.json",
+    Swap,
+    about="The restore that is replacing the data of a protected container.",
+)

@@ -1,0 +1,15 @@
+-- What `haop protect` must know about a server, as one JSON object. PostgreSQL 15 and newer; needs a superuser.
+SELECT json_build_object(
+    'system', (SELECT system_identifier::text FROM pg_control_system()),
+    'settings', (SELECT json_object_agg(name, json_build_array(current_setting(name), source)) FROM pg_settings WHERE name IN (
+        'allow_alter_system', 'data_directory', 'hba_file', 'listen_addresses', 'max_wal_senders', 'summarize_wal',
+        'wal_keep_size', 'wal_level')),
+    'senders', ARRAY(SELECT application_name FROM pg_stat_replication),
+    'verifiers', (SELECT coalesce(json_object_agg(rolname, rolpassword), '{}') FROM pg_authid
+        WHERE rolcanlogin AND rolpassword IS NOT NULL),
+    'has_rules', EXISTS (SELECT FROM pg_hba_file_rules WHERE '+haop_roles' = ANY(user_name) AND 'replication' = ANY(database)),
+    'errors', ARRAY(
+        SELECT format('%s, line %s: %s', current_setting('hba_file'), line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL),
+    'edited', ARRAY(
+        SELECT file FROM (SELECT sourcefile FROM pg_file_settings UNION SELECT current_setting('hba_file')) AS files (file)
+        WHERE (pg_stat_file(file, true)).modification > pg_conf_load_time()))
