@@ -30,7 +30,7 @@ def refuse_older_target(target: Target, lineages: Sequence[Lineage], now: dateti
     commands = " or ".join(f"{copy_command(lineage, offsite=offsite)} {option}" for lineage in having)
     versions = " and ".join(dict.fromkeys(str(lineage.repository.postgres or "?") for lineage in having))
     raise Refused(
-        f"that moment is in the backups of PostgreSQL {versions}, which an upgrade has set aside",
+        f"that moment is in the backups of PostgreSQL {versions}, which were set aside",
         hint=f"restore it as a new project, and take what you need from there with pg_dump: {commands}",
     )
 

@@ -329,7 +329,7 @@ def parse(lines: Iterable[str]) -> Repository:
                     values["folder"] = " ".join(words)
                 case ["empty" | "receiving" as name, _]:
                     values[name] = True
-                case ["former", name] if name.isdecimal():
+                case ["former", name] if name.replace("-", "", 1).isdecimal():  # SYSTEM, or SYSTEM-TIME
                     values["former"] = (*values.get("former", ()), name)
     for key, path, read in (("postgres", "version", int), ("ended", "ended", _parse_time)):
         with suppress(ValueError):
@@ -424,7 +424,7 @@ class Lineage:
     def __str__(self) -> str:
         postgres, ended = self.repository.postgres, self.repository.ended
         if ended:
-            return f"{self.name}: PostgreSQL {postgres or '?'}, set aside by haop upgrade at {local_time(ended)}"
+            return f"{self.name}: PostgreSQL {postgres or '?'}, set aside at {local_time(ended)}"
         how = f"PostgreSQL {postgres}, begun" if postgres and not self.repository.restores else "restored from backups"
         origin = f"{how} at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
         if self.commit:

@@ -66,7 +66,9 @@ def _down(cluster: Cluster, progress: Progress, *, volumes: bool, report: Callab
                 else:
                     runtime.stop(name)
         if volumes or cluster.deployment.in_containers:
-            with progress.step("delete the data" if volumes else "remove the containers") as set_detail:
+            with progress.step(
+                "delete the data" if volumes and spec.managed_nodes else "remove the containers"
+            ) as set_detail:
                 if volumes:
                     for name in orphans:
                         runtime.remove(name)

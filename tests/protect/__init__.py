@@ -1,0 +1,1 @@
+"""`haop protect`."""

@@ -1,0 +1,112 @@
+"""Containers as people run them: what `haop protect` adds, refuses and removes."""
+
+import os
+import re
+
+import pytest
+
+from tests.compose.stacks import build_test_image
+from tests.conftest import require_image
+from tests.protect.stack import DATA, plain
+
+pytestmark = pytest.mark.timeout(600)
+
+
+def everything(shop):
+    """Return the roles, databases, rules, settings and start time of the server."""
+    dump = shop.docker("exec", "-ePGPASSWORD=the-secret-of-shop", shop.container, "pg_dumpall", "-Ushop")
+    files = (
+        "SELECT pg_read_file(current_setting('hba_file')), pg_read_file('postgresql.auto.conf'), "
+        "pg_postmaster_start_time()"
+    )
+    return re.sub(r"\\(un)?restrict .*", "", dump), shop.sql(files)
+
+
+def assert_restores(shop):
+    orders = shop.write()
+    shop.haop("restore-point", "before")
+    shop.sql("DROP TABLE orders")
+    shop.haop("restore", "--to-name", "before", "--yes")
+    assert shop.orders() == orders
+
+
+def test_trust_refuses_nothing_and_undo_leaves_only_the_backups():
+    with plain(
+        image=require_image(15), environment={"POSTGRES_USER": "shop", "POSTGRES_HOST_AUTH_METHOD": "trust"}
+    ) as shop:
+        before = everything(shop)
+        assert len(shop.protect("--dry-run").splitlines()) <= 20
+        assert (everything(shop), shop.project.exists(), shop.repository.exists()) == (before, False, False)
+
+        shop.protect()
+        shop.protect()
+        for host in ("db", "/var/run/postgresql"):
+            login = shop.run(
+                "docker", "exec", shop.container, "psql", "-w", "-Uhaop_admin", f"-h{host}", "shop", code=2
+            )
+            assert "no password supplied" in login.stderr
+        shop.docker("exec", shop.container, "sed", "-i", "/haop/d", f"{DATA}/pg_hba.conf")
+        shop.sql("SELECT pg_reload_conf()")
+        assert shop.problems(3) == ["refuses-haop"]
+        shop.haop("up")
+        shop.haop("protect", "--undo", "--yes")
+
+        assert everything(shop) == before
+        assert [each.name for each in shop.folder.iterdir()] == ["compose.yaml"]
+        for kind in (("ps", "--all"), ("volume", "ls"), ("network", "ls"), ("images",)):
+            assert f"{shop.name}-ha" not in shop.docker(*kind)
+        assert len([*shop.repository.glob("backups/*.info")]) == 1
+
+
+def test_restart_and_read_only_file_change_nothing_and_their_lines_work(folder):
+    rules = folder / "pg_hba.conf"
+    rules.write_text("local all all trust\nhost shop shop all scram-sha-256\n")
+    command = "postgres -c hba_file=/etc/pg_hba.conf -c wal_level=minimal -c max_wal_senders=0"
+    with plain(command=command, volumes=[f"data:{DATA}", f"{rules}:/etc/pg_hba.conf:ro"]) as shop:
+        before = everything(shop)
+        lines = [line.strip() for line in shop.protect(code=2).splitlines()]
+        assert (everything(shop), shop.project.exists(), shop.repository.exists()) == (before, False, False)
+
+        rules.write_text("".join(f"{line}\n" for line in lines if "+haop_roles" in line) + rules.read_text())
+        shop.edit(command=f"{command} {next(line for line in lines if line.startswith('-c '))}")
+        shop.up()
+        shop.protect()
+        assert "/etc/pg_hba.conf" in shop.haop("protect", "--undo", "--yes")
+
+
+def test_alpine_container_of_docker_run():
+    with plain(image=build_test_image("musl")) as shop:
+        shop.docker("compose", "down")
+        run = (
+            "run",
+            "--detach",
+            f"--name={shop.container}",
+            "-ePOSTGRES_USER=shop",
+            f"-v{shop.name}_data:{DATA}",
+            shop.service["image"],
+        )
+        shop.docker(*run)
+        shop.await_server()
+        shop.haop("protect", shop.container, "--backup", str(shop.repository), "--yes")
+        shop.docker("rm", "--force", shop.container)
+        shop.docker(*run)
+        shop.await_server()
+        shop.await_archive()
+        assert_restores(shop)
+
+
+def test_container_with_another_user_and_a_password_on_its_socket():
+    with plain() as shop:
+        shop.docker("compose", "down")
+        rules = shop.volume() / "pg_hba.conf"
+        rules.write_text(rules.read_text().replace("trust", "scram-sha-256"))
+        for path in (shop.volume(), *shop.volume().rglob("*")):
+            os.chown(path, 1234, 1234)
+        shop.edit(user="1234:1234")
+        shop.up()
+        shop.protect()
+        shop.edit(environment={"POSTGRES_USER": "shop", "POSTGRES_PASSWORD": "outdated"})
+        shop.up()
+        shop.await_archive()
+        assert_restores(shop)
+        assert {path.stat().st_uid for path in shop.volume().rglob("*")} == {1234}

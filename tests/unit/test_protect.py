@@ -1,0 +1,68 @@
+"""Whose data a protected container has, and what its `haop.toml` may say."""
+
+import tomllib
+from dataclasses import replace
+
+import pytest
+
+from haop.features import sidecar_kinds
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError
+from haop.protect.lineage import ServerWal, WalEnd, judge
+from haop.protect.records import Verdict
+
+END = WalEnd.parse("77\n000000020000000000000003 50331648 8192\n 16 d1 00 2a\n 00 00\n")
+SERVER = ServerWal(
+    system="77", major=17, timeline=2, position=50331648 + 8196, content="16d1002a", started="1", port=5432
+)
+CONFIG = """
+cluster = {name = "shop-ha", postgres = 17, runtime = "container"}
+container = {name = "db"}
+database = {name = "shop", owner = "shop"}
+backup = {repository = "/mnt/backups"}
+guard = {service = true}
+notify = {}
+"""
+
+
+@pytest.mark.parametrize(
+    ("end", "change", "before", "verdict"),
+    [
+        pytest.param(END, {}, Verdict.OLDER, Verdict.OWN, id="the same WAL"),
+        pytest.param(END, {"content": "16d1ff2a"}, Verdict.OWN, Verdict.OWN, id="a hole in the archive"),
+        pytest.param(END, {"content": "16d1002b"}, Verdict.OWN, Verdict.OLDER, id="other WAL"),
+        pytest.param(END, {"position": SERVER.position - 1}, Verdict.OWN, Verdict.OLDER, id="less WAL"),
+        pytest.param(END, {"content": None}, Verdict.FOREIGN, Verdict.OWN, id="a gap"),
+        pytest.param(END, {"content": None}, Verdict.OLDER, Verdict.OLDER, id="an old copy that has removed that WAL"),
+        pytest.param(END, {"timeline": 1}, Verdict.OWN, Verdict.OLDER, id="a copy from before a restore"),
+        pytest.param(END, {"timeline": 3, "position": 1}, Verdict.OLDER, Verdict.OWN, id="a restore"),
+        pytest.param(END, {"system": "78"}, Verdict.OWN, Verdict.FOREIGN, id="initdb"),
+        pytest.param(WalEnd.parse("76\n"), {}, Verdict.OWN, Verdict.FOREIGN, id="initdb before any WAL"),
+        pytest.param(WalEnd.parse(""), {}, Verdict.UNKNOWN, Verdict.OWN, id="a new repository"),
+        pytest.param(WalEnd.parse(""), {"major": 18}, Verdict.OWN, Verdict.FOREIGN, id="another version"),
+    ],
+)
+def test_verdict(end, change, before, verdict):
+    assert judge(end, replace(SERVER, **change), 17, before)[0] is verdict
+
+
+def test_alerts_need_no_further_container():
+    spec = ClusterSpec.from_toml(tomllib.loads(CONFIG), sidecar_kinds())
+    assert ([*spec.sidecars], spec.notify, spec.managed_nodes) == (["guard", "backup"], True, ())
+
+
+@pytest.mark.parametrize(
+    ("change", "key"),
+    [
+        ({"pooler": {}}, "pooler"),
+        ({"postgres": {"parameters": {"work_mem": "9MB"}}}, "postgres"),
+        ({"backup": {"repository": "/mnt/backups", "zero_loss": True}}, "backup.zero_loss"),
+        ({"guard": {"enabled": False}}, "guard.enabled"),
+        ({"container": {"service": "db"}}, "container"),
+        ({"container": {"project": "shop", "service": "db", "name": "db"}}, "container"),
+    ],
+)
+def test_key_that_could_not_work_is_refused(change, key):
+    with pytest.raises(SpecError) as raised:
+        ClusterSpec.from_toml(tomllib.loads(CONFIG) | change, sidecar_kinds())
+    assert raised.value.key == key
