@@ -156,9 +156,7 @@ def new_database(cluster: Cluster, name: str, owner: str) -> Database:
     return Database(cluster, name, owner)
 
 
-@pytest.mark.parametrize(
-    "shared", [OLDEST, pytest.param(NEWEST, marks=pytest.mark.ci)], ids="pg{}".format, indirect=True, scope="module"
-)
+@pytest.mark.parametrize("shared", [OLDEST, NEWEST], ids="pg{}".format, indirect=True, scope="module")
 def test_tables_and_partitions_return_with_an_equal_dump(shop: Database) -> None:
     shop.create(SHOP)
     mistake = f"DROP TABLE orders, {ODD} CASCADE; DROP FUNCTION audit; INSERT INTO customers VALUES (2)"

@@ -53,7 +53,7 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     assert query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1") == before
 
 
-@pytest.mark.runtimes("compose", ci="compose")  # test_targets.py restores processes
+@pytest.mark.runtimes("compose")  # test_targets.py restores processes
 def test_cluster_is_restored_and_archiving_continues(shared: Cluster, haop: Haop) -> None:
     where = ("-C", str(shared.project.root))
     assert haop(*where, "restore-point", "good").code == 0

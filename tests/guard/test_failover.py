@@ -42,8 +42,7 @@ def delete_data(cluster: Cluster, node: str) -> None:
     [
         *(pytest.param("local", fault, marks=pytest.mark.core) for fault in (kill, hang)),
         ("local", delete_data),
-        *(pytest.param("compose", fault, marks=pytest.mark.ci) for fault in (kill, hang)),
-        ("compose", stop_externally),
+        *(("compose", fault) for fault in (kill, hang, stop_externally)),
     ],
     indirect=["runtime"],
     scope="session",  # otherwise each case would start its own cluster

@@ -62,7 +62,7 @@ def shop(shared: Cluster) -> Cluster:
     return shared
 
 
-@pytest.mark.runtimes("local", "compose", core="local", ci="compose")
+@pytest.mark.runtimes("local", "compose", core="local")
 def test_postgresql_refuses_to_start_on_fenced_data(fenced: tuple[Cluster, str, str]) -> None:
     cluster, old, _ = fenced
     support.run_shell_on_node(cluster, old, 'rm -f "$PGDATA/postmaster.pid"')
