@@ -172,10 +172,7 @@ class OldContainerClient:
 
     def of_service(self, override: Override) -> dict[str, Any] | None:
         """Return the adopted service's newest container as Docker lists it, with or without the override; or None."""
-        labels = [f"{_STACK}={override.project.name}", f"{_SERVICE}={override.service}", f"{_ONEOFF}=False"]
-        with translate_errors("list containers"):
-            listed = self._client.containers(all=True, filters={"label": labels})
-        return next(iter(listing.existing(self._client, listed)), None)
+        return listing.of_service(self._client, override.project.name, override.service)
 
     def application_runs(self, override: Override) -> bool:
         """Return whether any service of the adopted service's project runs."""

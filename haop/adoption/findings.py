@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption import placeholder_volume
-from haop.adoption.container import connect_client
 from haop.application import database_image, override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cluster import Cluster, adopted_volume
+from haop.docker import listing
 from haop.docker.containers import ADOPTED_SERVICE_OF
 from haop.docker.registry import tag_of
 from haop.endpoint.config import PrimaryEndpoint
@@ -50,8 +50,9 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
     if relocation.has_moved(record.override, root):
         yield _folder_moved(record.override, Severity.WARNING if record.taken.volume.startswith("/") else Severity.INFO)
         return
-    with connect_client() as docker:
-        yield from _service_replaced(record.override, docker.of_service(record.override))
+    client = cluster.runtime.containers(PrimaryEndpoint.name).client
+    container = listing.of_service(client, record.override.project.name, record.override.service)
+    yield from _service_replaced(record.override, container)
     at = placeholder_volume.deleted_at(cluster, record)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
         advice = "for an empty one: haop adopt --afresh"

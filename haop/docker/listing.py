@@ -26,6 +26,14 @@ def existing(client: docker.APIClient, listed: Iterable[Entry]) -> list[Entry]:
     return [entry for entry, details in inspected(client, listed) if details["State"]["Status"] != "removing"]
 
 
+def of_service(client: docker.APIClient, project: str, service: str) -> Entry | None:
+    """Return the newest existing container of a Compose service, except those of `docker compose run`; or None."""
+    labels = [f"com.docker.compose.{each}" for each in (f"project={project}", f"service={service}", "oneoff=False")]
+    with translate_errors("list containers"):
+        listed = client.containers(all=True, filters={"label": labels})
+    return next(iter(existing(client, listed)), None)
+
+
 def inspected(client: docker.APIClient, listed: Iterable[Entry]) -> Iterator[tuple[Entry, dict[str, Any]]]:
     """Pair each listed container with its details, unless the container is gone."""
     for entry in listed:

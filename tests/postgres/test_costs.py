@@ -49,6 +49,13 @@ def test_hooks_of_features_import_nothing_that_only_some_commands_need() -> None
     assert {*NEVER_NEEDED, "cryptography"} & modules == set()
 
 
+@pytest.mark.quick
+def test_findings_of_an_adopted_stack_import_neither_adopt_nor_init() -> None:
+    script = "import sys, haop.adoption.findings; print(*sys.modules)"
+    modules = {*run((sys.executable, "-P", "-c", script)).stdout.split()}
+    assert {*NEVER_NEEDED, "haop.adoption.container", "haop.operations.init"} & modules == set()
+
+
 @pytest.mark.runtimes("compose")
 def test_status(shop: Cluster) -> None:
     sample(shop)  # as the guard does
