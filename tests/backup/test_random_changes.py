@@ -46,7 +46,7 @@ def history(cluster, seed):
 
 
 def cases():
-    yield pytest.param(NEWEST, 1, id=f"pg{NEWEST}-01", marks=pytest.mark.ci)
+    yield pytest.param(NEWEST, 1, id=f"pg{NEWEST}-01")
     yield pytest.param(OLDEST, 2, id=f"pg{OLDEST}-02")
     for major, first in zip(MAJORS, (3, 23), strict=True):
         for seed in range(first, first + 20):
