@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import TypeAlias
 
 from haop.engines.base import Engine
-from haop.engines.streaming.engine import StreamingEngine
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
 from haop.model.config.sections import HEARTBEAT, max_connections
@@ -218,10 +217,16 @@ def _certificate(folder: Path, name: str) -> tuple[str, str]:
     return certificates.issue(folder, name)
 
 
+def _streaming(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Engine:
+    from haop.engines.streaming.engine import StreamingEngine  # noqa: PLC0415 - a megabyte that other engines spare
+
+    return StreamingEngine(project, secrets, runtime, accounts)
+
+
 def _patroni(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Engine:
     from haop.engines.patroni.engine import PatroniEngine  # noqa: PLC0415 - takes a tenth of a second, with Docker
 
     return PatroniEngine(project, secrets, runtime, accounts)
 
 
-ENGINES: dict[str, EngineFactory] = {"streaming": StreamingEngine, "patroni": _patroni}
+ENGINES: dict[str, EngineFactory] = {"streaming": _streaming, "patroni": _patroni}

@@ -38,6 +38,7 @@ class Recipient:
     target: str | None = field(default=None, repr=False)  # this recipient as Apprise writes it in a URL
     is_group: bool = False  # several recipients that cannot be separated: a failure may be a partial success
     is_readable: bool = True
+    is_webhook: bool = False  # no plugin of Apprise claims its address
 
     @property
     def problem(self) -> str | None:
@@ -59,8 +60,14 @@ class Recipient:
             except CommandFailed:  # its output may contain a secret
                 return False
             return True
+        if self.is_webhook:
+            return _post(self.url, message)
+        return self.is_readable and self.send_with_apprise(message)
+
+    def send_with_apprise(self, message: Message) -> bool:
+        """Send the message through the plugin for this address, and return whether the recipient has accepted it."""
         if not (service := _service(self.url, self.target)):
-            return _is_webhook(self.url) and _post(self.url, message)
+            return False
         apprise = _apprise()
         sender = apprise.Apprise()
         sender.add(service)
@@ -96,7 +103,7 @@ def _recipients(number: int, url: str) -> list[Recipient]:
         return [Recipient(name=f"{scheme} (address {number})", url=url)]
     service = _service(url)  # first: Apprise knows the https addresses of Slack and others, which need their format
     if not service and _is_webhook(url):
-        return [Recipient(name=f"{scheme} (address {number})", url=url)]
+        return [Recipient(name=f"{scheme} (address {number})", url=url, is_webhook=True)]
     if not service:
         return [Recipient(name=f"address {number}, which Apprise cannot read", url=url, is_readable=False)]
     separate = [

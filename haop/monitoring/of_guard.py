@@ -8,7 +8,7 @@ from functools import partial
 from haop.cluster import Cluster
 from haop.guard import process
 from haop.model.config.sections import HEARTBEAT
-from haop.monitoring import delivery, program, server
+from haop.monitoring import delivery, delivery_process, program, server
 from haop.monitoring.config import service_name
 from haop.monitoring.notifier import Notifier
 from haop.monitoring.pages import Pages
@@ -49,7 +49,8 @@ def run(cluster: Cluster, await_end: Callable[[], object]) -> None:
 
 
 def _notifier(cluster: Cluster) -> Notifier:
-    recipients = delivery.recipients(delivery.addresses(cluster.secrets.values))
+    fails_over = cluster.deployment.manages_nodes  # then a second counts more than memory
+    recipients = (delivery if fails_over else delivery_process).recipients(delivery.addresses(cluster.secrets.values))
     guard = process.running_guard(cluster.project)  # it may have acted while this process started
     since = datetime.fromisoformat(guard.since) if guard else SYSTEM_CLOCK.now()
     file = NOTIFIER_STATE.path(cluster.project)

@@ -3,6 +3,7 @@
 import io
 import json
 import logging
+import subprocess
 import sys
 import threading
 from base64 import b64encode
@@ -15,7 +16,7 @@ import pytest
 import requests
 from apprise.plugins.telegram import NotifyTelegram
 
-from haop.monitoring import delivery
+from haop.monitoring import delivery, delivery_process
 from haop.monitoring.messages import Message
 from haop.monitoring.notifier import Notifier
 from haop.monitoring.observation import Observation
@@ -120,6 +121,27 @@ def test_address_whose_parser_raises_does_not_stop_the_others(receiver, monkeypa
     monkeypatch.setattr(apprise.Apprise, "instantiate", strict)
     bad, good = delivery.recipients(["json://[::1", receiver.url])
     assert (bad.name, bad.send(MESSAGE), good.send(MESSAGE)) == ("address 1, which Apprise cannot read", False, True)
+
+
+def test_child_process_sends_and_leaves_apprise_unloaded(receiver):
+    script = f"""
+import sys
+from haop.monitoring.delivery_process import Message, recipients
+print([each.send({MESSAGE!r}) for each in recipients(sys.argv[1:])], "apprise" in sys.modules)"""
+    with Receiver().running() as refusing:
+        refusing.broken = True
+        urls = receiver.url, receiver.url.replace("json", "http"), refusing.url, "unreadable"
+        output = subprocess.check_output((sys.executable, "-c", script, *urls), text=True)
+    assert output == "[True, True, False, False] False\n"
+    assert ([each["message"] for each in receiver.messages], refusing.refused) == ([MESSAGE.body] * 2, 1)
+
+
+def test_child_process_gives_the_same_queues_and_its_failure_loses_no_message(receiver, monkeypatch):
+    urls = receiver.url, "ntfys://user:secret@localhost/b/a"
+    found = delivery_process.recipients(urls)
+    monkeypatch.setattr(sys, "executable", "/nonexistent")
+    assert [each.key for each in found] == [each.key for each in delivery_process.recipients(urls)]
+    assert (found[0].send(MESSAGE), receiver.titles()) == (True, [MESSAGE.title])
 
 
 def test_program_gets_title_and_body(tmp_path):
