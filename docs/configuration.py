@@ -19,6 +19,7 @@ from haop.backup.config import Offsite
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config import drills, hosts, sections
+from haop.model.config.container import _OF_CLUSTERS
 from haop.model.config.databases import password_key
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
@@ -46,7 +47,7 @@ ENV_HEAD = """
 
 Keep this file secret and out of git, and keep a copy away from the machine. haop refuses it if other users can read
 it. Every value is a string, and `${NAME}` in a value is not expanded. The file may have keys of your own, for
-`[web.environment]`.
+`[web.environment]`. That of a protected container has no password of `postgres` or of your application.
 
 | key | `haop init` writes | meaning |
 |---|---|---|"""
@@ -82,6 +83,12 @@ SAMPLES = [
         """,
     )
 ]
+PROTECTED_SAMPLE = tomllib.loads("""
+cluster = {name = "shop", postgres = 17, runtime = "container"}
+container = {name = "shop-postgres"}
+database = {name = "shop", owner = "shop"}
+backup = {repository = "/backups"}
+""")
 # The methods of Table that read a value, with the name of its type.
 TYPES = {
     "name": "name", "text": "string", "matching": "string", "folder": "path", "choice": "choice", "integer": "integer",
@@ -155,10 +162,11 @@ def page() -> str:
     if differing := (described ^ found.keys()) | (env_keys() ^ SENTENCES["env"].keys()):
         raise LookupError(f"add a sentence to docs/configuration.toml, or remove it: {', '.join(sorted(differing))}")
     own = ", ".join(f"`{name}`" for name in sorted(sections.OWN_PARAMETERS - {"wal_level"}))
+    cluster_keys = ", ".join(f"`{name}`" for name in _OF_CLUSTERS)
     lines = [HEAD.rstrip()]
     for table, texts in SENTENCES["tables"].items():
         title = f"[[{table.removesuffix('[]')}]]" if table.endswith("[]") else f"[{table}]"
-        lines += ["", f"## `{title}`", "", texts["about"].format(own_parameters=own)]
+        lines += ["", f"## `{title}`", "", texts["about"].format(own_parameters=own, cluster_keys=cluster_keys)]
         if names := [name for name in texts if name != "about"]:
             lines += ["", "| key | type | default | meaning |", "|---|---|---|---|"]
         for name in names:
@@ -189,7 +197,7 @@ def keys() -> dict[str, Key]:
     with ExitStack() as patches:
         for name in TYPES:
             patches.enter_context(patch.object(Table, name, watched(getattr(Table, name))))
-        for sample in SAMPLES:
+        for sample in (*SAMPLES, PROTECTED_SAMPLE):
             load(sample)
     # The choices of these are the names of a sample's hosts, and are checked after the reading.
     found["nodes[].host"] = Key("text", {})

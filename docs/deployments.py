@@ -5,13 +5,13 @@ Run it after a change to what a deployment can do: .venv/bin/python docs/deploym
 
 import sys
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from haop.cli.opening import _ON_A_FOLLOWER
+from haop.cli.opening import _ON_A_FOLLOWER, _WITHOUT_A_CLUSTER
 from haop.features import sidecar_kinds
 from haop.model.config import limits
-from haop.model.config.deployment import COMPOSE, HOSTS, PROCESSES, Deployment
+from haop.model.config.deployment import COMPOSE, CONTAINER, HOSTS, PROCESSES, Deployment
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 
@@ -22,6 +22,7 @@ HEAD = """\
 
 <!-- Written by docs/deployments.py. Do not edit: change that file, then run it again. -->
 
+A **[protected container](protect.md)** is your own single server, with backups and alerts: `haop protect db`.
 A cluster runs in one of four ways:
 
 - **Processes:** all nodes are processes of one machine, without Docker: `haop init shop --runtime local`.
@@ -34,12 +35,17 @@ A cluster runs in one of four ways:
 With a second machine, the machine that takes the writes can do everything in the column *Compose*. The column
 *follower* is about the other machine, and "once promoted" means after `haop promote`.
 
-| feature | processes | Compose | follower | several hosts |
-|---|---|---|---|---|"""
-FOLLOWER = """
+| feature | protected container | processes | Compose | follower | several hosts |
+|---|---|---|---|---|---|"""
+COMMANDS = """
+## On a protected container
+
+Of the commands that work on a cluster, a protected container takes these: {protected}.
+It refuses the others, and names `haop adopt`.
+
 ## On a follower
 
-A follower runs one node, which serves reads. Of the commands that work on a cluster, it takes these: {commands}.
+A follower runs one node, which serves reads. Of the commands that work on a cluster, it takes these: {follower}.
 It refuses the others, and says where to run them.
 """
 LIMITS = """\
@@ -52,8 +58,9 @@ FOOT = """
 """
 
 _LATER = "once promoted"
+_YOURS = "up to you"
 _CLUSTER = """
-cluster = {{name = "shop", postgres = 17, runtime = "{runtime}", engine = "{engine}"{cluster}}}
+cluster = {{name = "shop", postgres = 17, runtime = "{runtime}"{cluster}}}
 database = {{name = "shop", owner = "shop"}}
 {keys}
 """
@@ -77,21 +84,22 @@ def main() -> int:
 
 def page() -> str:
     features = (f"| {' | '.join(row)} |" for row in rows())
-    commands = ", ".join(f"`{command}`" for command in sorted(_ON_A_FOLLOWER))
+    commands = COMMANDS.format(protected=_listed(_WITHOUT_A_CLUSTER - {"protect"}), follower=_listed(_ON_A_FOLLOWER))
     reasons = (f"| {each.what} | {each.reason} | {each.instead} |" for each in limits.OVER_HOSTS)
-    return "\n".join([HEAD, *features, FOLLOWER.format(commands=commands), LIMITS, *reasons, FOOT])
+    return "\n".join([HEAD, *features, commands, LIMITS, *reasons, FOOT])
 
 
 def rows() -> Iterator[tuple[str, ...]]:
     """Each feature, with its cell for each column."""
     by = {each: f"yes, by {each.failover_by}" for each in (PROCESSES, COMPOSE, HOSTS)}
-    yield "Automatic failover when a node fails", by[PROCESSES], by[COMPOSE], _LATER, by[HOSTS]
-    yield "Survives the loss of a machine", "no", "no", "yes, with `haop promote`", "yes, automatically"
+    yield "Automatic failover when a node fails", "no", by[PROCESSES], by[COMPOSE], _LATER, by[HOSTS]
+    yield "Survives the loss of a machine", "no", "no", "no", "yes, with `haop promote`", "yes, automatically"
     install = "`haop guard install`"
-    yield "Starts after a reboot", f"with {install}", f"yes; a guard that is a process needs {install}", "yes", "yes"
-    yield "TLS", "if the PostgreSQL build has it", "yes", "yes", "yes"
-    yield "Switchover without loss", "yes", "yes", "yes, between the machines", "yes"
-    yield "Salvage of the failed primary's WAL", "yes", "yes", "no", "no"
+    on_compose = f"yes; a guard that is a process needs {install}"
+    yield "Starts after a reboot", "haop's services, as on Compose", f"with {install}", on_compose, "yes", "yes"
+    yield "TLS", _YOURS, "if the PostgreSQL build has it", "yes", "yes", "yes"
+    yield "Switchover without loss", "no", "yes", "yes", "yes, between the machines", "yes"
+    yield "Salvage of the failed primary's WAL", "no", "yes", "yes", "no", "no"
     yield _keys('Synchronous commits: `durability = "sync"`', cluster=_SYNC, follower="no commit waits for it")
     yield _keys("Commits wait while no standby is left: `sync_strict`", cluster=_STRICT)
     yield _keys("Fast failover of a silent host: `patroni.fast_failover`", "patroni.fast_failover = true", _STRICT)
@@ -106,27 +114,68 @@ def rows() -> Iterator[tuple[str, ...]]:
     yield _keys("Prometheus as a service: `[monitoring]`", "monitoring = {}", sidecar="monitoring")
     yield _keys("Redis as a service: `[redis]`", "redis = {}", sidecar="redis")
     yield _keys("Your application as a service: `[web]`", 'web.image = "shop"', sidecar="web")
-    yield _keys("Limits of memory and CPU: `compose.memory`", 'compose.memory = "2g"', follower="yes")
-    yield _keys("Further mounts and networks: `compose.volumes`", 'compose.volumes = ["/a:/a"]', follower="yes")
-    yield _keys("[Logical replication](logical-replication.md)", 'postgres.parameters.wal_level = "logical"')
+    yield _keys("Limits of memory and CPU: `compose.memory`", 'compose.memory = "2g"', follower="yes", is_yours=True)
+    yield _keys(
+        "Further mounts and networks: `compose.volumes`", 'compose.volumes = ["/a:/a"]', follower="yes", is_yours=True
+    )
+    yield _keys(
+        "[Logical replication](logical-replication.md)", 'postgres.parameters.wal_level = "logical"', is_yours=True
+    )
     yield _keys("Can have a follower: `[follow]`", "follow = {}", follower=_LATER)
-    yield "[An adopted application](adopt.md) keeps its settings", "no", "yes", _LATER, "yes, after `haop move`"
-    yield "[Upgrades](upgrades.md) of PostgreSQL", "yes", "yes", "with `haop follow`, after the other machine", "yes"
-    yield "Drills that cut the network", "no", "yes", _LATER, "yes"
-    yield "Drills that lose one of several machines", "no", "no", "no; `haop drill follower` promotes a copy", "yes"
+    yield (
+        "[An adopted application](adopt.md) keeps its settings",
+        "needs no adoption",
+        "no",
+        "yes",
+        _LATER,
+        "yes, after `haop move`",
+    )
+    yield (
+        "[Upgrades](upgrades.md) of PostgreSQL",
+        _YOURS,
+        "yes",
+        "yes",
+        "with `haop follow`, after the other machine",
+        "yes",
+    )
+    yield "Drills that cut the network", "no", "no", "yes", _LATER, "yes"
+    yield (
+        "Drills that lose one of several machines",
+        "no",
+        "no",
+        "no",
+        "no; `haop drill follower` promotes a copy",
+        "yes",
+    )
 
 
-def _keys(feature: str, keys: str = "", cluster: str = "", *, sidecar: str = "", follower: str = "") -> tuple[str, ...]:
-    """The row of a feature that these keys turn on; `cluster` has those of `[cluster]`."""
+def _listed(commands: Iterable[str]) -> str:
+    return ", ".join(f"`{command}`" for command in sorted(commands))
+
+
+def _keys(
+    feature: str, keys: str = "", cluster: str = "", *, sidecar: str = "", follower: str = "", is_yours: bool = False
+) -> tuple[str, ...]:
+    """Return the row of a feature that these keys turn on; `cluster` has those of `[cluster]`.
+
+    With `is_yours`, the owner of a protected container sets the feature up without haop.
+    """
+    protected = _YOURS if is_yours else "yes" if _takes(CONTAINER, keys, cluster) else "no"
     processes, compose, hosts = ("yes" if _takes(each, keys, cluster) else "no" for each in (PROCESSES, COMPOSE, HOSTS))
     runs = sidecar and next(kind for kind in sidecar_kinds() if kind.name == sidecar).runs_on_follower
-    return feature, processes, compose, follower or ("no" if compose == "no" else "yes" if runs else _LATER), hosts
+    follower = follower or ("no" if compose == "no" else "yes" if runs else _LATER)
+    return feature, protected, processes, compose, follower, hosts
 
 
 def _takes(deployment: Deployment, keys: str, cluster: str) -> bool:
     """Whether the loader accepts the keys, and does not ignore them."""
-    engine, nodes = ("streaming", _ONE_MACHINE) if deployment.has_guard else ("patroni", _THREE_HOSTS)
-    text = _CLUSTER.format(runtime=deployment.runtime, engine=engine, cluster=cluster, keys=keys) + nodes
+    if not deployment.manages_nodes:
+        nodes = 'container.name = "shop-postgres"\n' + ("" if _BACKUP in keys else _BACKUP)
+    elif deployment.has_guard:
+        nodes = _ONE_MACHINE
+    else:
+        nodes, cluster = _THREE_HOSTS, f'{cluster}, engine = "patroni"'
+    text = _CLUSTER.format(runtime=deployment.runtime, cluster=cluster, keys=keys) + nodes
     try:
         return not ClusterSpec.from_toml(tomllib.loads(text), sidecar_kinds()).ignored_keys
     except SpecError:

@@ -24,6 +24,9 @@ configured), or an **info** (the cluster still counts as healthy). [Alerts](metr
 severities of their own; `HaopFinding` is never raised for an info. A finding raises only the alerts that its
 section names.
 
+A [protected container](protect.md) has no standby, and haop does not configure it. Where a remedy changes a setting of
+PostgreSQL or a limit in `haop.toml`, change it in your own container instead.
+
 If you have a symptom but no code, begin with [emergencies](emergencies.md)."""
 INTRODUCTIONS = {
     STATUS: """\

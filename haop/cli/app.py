@@ -31,6 +31,8 @@ EPILOG = """Exit codes:
 \b
 Examples:
   haop demo                 a complete failover in a temporary folder
+  haop protect db --backup /mnt/backups/shop
+  haop adopt db             automatic failover for your Compose service
   haop init shop && haop -C shop up
   haop -C shop drill failover
 """

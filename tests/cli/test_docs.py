@@ -58,7 +58,7 @@ _SHELLS = {"sh", "bash", "console"}
 VERBS = {
     "are", "as", "asks", "cannot", "chooses", "cluster", "creates", "decides", "did", "does", "from", "has", "keeps",
     "knows", "makes", "may", "needs", "never", "on", "overwrites", "runs", "sets", "supports", "that", "to", "uses",
-    "do", "starts", "stops", "will", "works", "would", "writes",
+    "do", "starts", "stops", "will", "works", "would", "writes", "adds", "compared", "compares", "only", "protects",
 }  # fmt: skip
 
 
@@ -326,7 +326,7 @@ def error_in_hint(words: list[str]) -> str | None:
             return f"there is no command {words[0]}"
         command, words = command.commands[words[0]], words[1:]
     options = {option for parameter in command.params for option in (*parameter.opts, *parameter.secondary_opts)}
-    if unknown := {word for word in words if re.match("--?[a-z]", word)} - options:
+    if unknown := {word for word in words if re.match("--?[a-z]", word)} - options - {"--help"}:
         return f"there is no option {', '.join(sorted(unknown))}"
     needs = any(parameter.metavar == "NODE" for parameter in command.params if parameter.required)
     return "NODE is missing" if needs and not re.match(r"NODE|db\d|\$HAOP_NODE", words[0] if words else "") else None
