@@ -23,7 +23,7 @@ _ON_A_FOLLOWER = {
 _WITHOUT_A_CLUSTER = {
     "protect", "up", "down", "status", "render", "logs", "events", "psql", "doctor", "report", "metrics", "notify",
     "backup", "restore", "restore-point", "copy", "acknowledge", "drill restore", "drill list", "drill heal",
-    "guard status", "guard stop",
+    "drill history", "drill show", "guard status", "guard stop", "guard install", "guard uninstall",
 }  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too
@@ -106,6 +106,7 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
             return project.load(root)
     loaded = _read(enter_project(ctx), reads).project
     _warn_of_broken_folder(loaded)
+    _require_cluster_if_needed(ctx, loaded)
     return loaded
 
 
@@ -227,12 +228,7 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
         hint = "run it on the machine that takes the writes; to take them here: haop promote"
         unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun
         raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
-    if (container := project.spec.container) and not {
-        _command(ctx),
-        _command(ctx).partition(" ")[0],
-    } & _WITHOUT_A_CLUSTER:
-        adopt = f"haop adopt {container.service or container.name}"
-        raise Refused(f"haop {_command(ctx)} needs a cluster; to make one of {container}: {adopt}")
+    _require_cluster_if_needed(ctx, project)
     if project.is_state_directory_foreign:
         raise Refused(
             f"the cluster's records in {project.state_directory} belong to another user",
@@ -249,6 +245,12 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
             f"you may not enter {project.state_directory}, which has the cluster's records",
             hint="join the group of Docker's socket, and log in again: sudo usermod -aG docker $USER",
         )
+
+
+def _require_cluster_if_needed(ctx: typer.Context, project: "Project") -> None:
+    command = _command(ctx)
+    if (container := project.spec.container) and not {command, command.partition(" ")[0]} & _WITHOUT_A_CLUSTER:
+        raise Refused(container.needs_cluster(f"haop {command}"))
 
 
 def _command(ctx: typer.Context) -> str:

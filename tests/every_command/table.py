@@ -125,6 +125,7 @@ CHANGING = {
         Row("promote --yes", ("follows no other machine",), code=2),
         Row("follow --stop --yes", ("has no second machine",)),
         Row("move --back --yes", ("has not moved",), code=2),
+        Row("protect --undo --yes", ("is a cluster",), code=2),
         Row("adopt --undo --yes", ("was not made by haop adopt",), code=2),
     ),
     "down": (Row("guard stop"), Row("down", stops_servers=True)),

@@ -40,6 +40,14 @@ class ContainerSpec:
         return f"the container {self.name}" if self.name else f"the service {self.service} of {self.project}"
 
     @property
+    def adopt_command(self) -> str:
+        return f"haop adopt {self.service or self.name}"
+
+    def needs_cluster(self, subject: str) -> str:
+        """Return the sentence that refuses a command or an option which only a cluster has."""
+        return f"{subject} needs a cluster; to make one of {self}: {self.adopt_command}"
+
+    @property
     def start_command(self) -> str:
         return f"docker start {self.name}" if self.name else "docker compose up --detach"
 
