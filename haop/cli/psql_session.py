@@ -24,7 +24,7 @@ _OVERLAP = 200  # a message may be split across two reads
 def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
     """Run psql, and return its exit code."""
     with _input_for_container(cluster, given) as stdin:
-        start = partial(psql.psql, cluster, login.node, [*login.arguments, *given.for_psql()], stdin=stdin)
+        start = partial(_psql_of(cluster, login), [*login.arguments, *given.for_psql()], stdin=stdin)
         if cluster.project.spec.compatibility.psql_superuser:
             psql.require_safe_public(cluster, login.node)
             return start(superuser=True)
@@ -34,6 +34,14 @@ def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
         return _psql_as_role(start, hint, is_interactive=not stdin and os.isatty(0) and os.isatty(1))
 
 
+def _psql_of(cluster: Cluster, login: Login) -> Callable[..., int]:
+    if cluster.deployment.manages_nodes:
+        return partial(psql.psql, cluster, login.node)
+    from haop.protect import psql as in_container
+
+    return partial(in_container.psql, cluster, login.role)
+
+
 def _input_for_container(cluster: Cluster, given: PsqlArguments) -> AbstractContextManager[IO[bytes] | None]:
     """Open the file of -f, and let `given` name standard input: a container does not see this machine's files."""
     if cluster.runtime.psql():
@@ -41,7 +49,7 @@ def _input_for_container(cluster: Cluster, given: PsqlArguments) -> AbstractCont
     files = [(name, path) for name, path in given.options if name in {"-f", "--file"} and path]
     if len(files) > 1 or given.has("-o", "--output", "-L", "--log-file"):
         raise Refused(
-            "this machine has no psql, and the one in the node's container cannot use these files",
+            "psql runs in the database's container, where it cannot use these files",
             hint="redirect instead: cat a.sql b.sql | haop psql > result.txt",
         )
     if not files:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from haop.cluster import Cluster
 from haop.connect import psql
 from haop.errors import Refused
+from haop.model.config.container import NODE
 from haop.model.config.sections import PSQL_SETTING
 from haop.model.hint import Hint
 from haop.model.settings import SUPERUSER
@@ -45,6 +46,13 @@ def choose(
         node, database = None, node
     if sum((node is not None, primary, standby)) > 1:
         raise Refused("give only one of: a node, --primary, --standby")
+    if spec.container:
+        if standby:
+            raise Refused(spec.container.needs_cluster("--standby"))
+        if superuser and username:
+            raise Refused("give only one of: --superuser, -U")
+        database, user = spec.database_and_role(database, username)
+        return Login(cluster.require_node(node or NODE), [f"--dbname={database}"], superuser, user, database)
     if superuser and username not in {None, SUPERUSER}:
         raise Refused(f"--superuser is the role {SUPERUSER}, not {username}", hint="omit --superuser or -U")
     role = psql.NodeRole.STANDBY if standby else psql.NodeRole.PRIMARY
@@ -65,6 +73,8 @@ def choose(
 def rights_hint(cluster: Cluster, role: str, database: str) -> str:
     """What to do if the server refuses that role something."""
     spec = cluster.project.spec
+    if not spec.deployment.manages_nodes:
+        return "if it lacks a password, set PGPASSWORD; if permission is denied, use --superuser"
     if role == spec.owner:
         return f"if permission is denied, add --superuser, or for existing scripts set {PSQL_SETTING}"
     if role not in spec.roles:

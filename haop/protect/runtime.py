@@ -73,6 +73,9 @@ class ContainerRuntime(ComposeRuntime):
             State.RUNNING, image=self._image(found), other_data=examined.why if examined.has_other_data else None
         )
 
+    def psql(self) -> None:
+        """Return no psql of this machine: only the container's own logs in without the application's password."""
+
     def answers_by_second_route(self, name: str) -> bool:
         """Return whether the server accepts a session from within its container, and listens for others."""
         return not self.server.examine().has_other_data and bool(
