@@ -18,6 +18,7 @@ from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
 from haop.cluster import Cluster
 from haop.errors import Refused
+from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, placement, render
@@ -31,6 +32,11 @@ from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 
 _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in staging
+_SETTINGS = """
+    SELECT name, setting FROM pg_settings WHERE setting <> boot_val AND name IN (
+        'shared_preload_libraries', 'cron.database_name', 'max_connections', 'max_locks_per_transaction',
+        'max_prepared_transactions', 'max_worker_processes'
+    )"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +148,9 @@ def _with_programs(old: ClusterSpec, options: Options) -> Options:
 def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
     """Return the files of `haop init`, with the source's databases, roles and settings."""
     old = source.project.spec
+    if not old.deployment.manages_nodes:
+        old = replace(old, parameters=_server_settings(source))
+        options = replace(options, image=options.image or _lasting_image(source, options.init.postgres or old.postgres))
     options, runtime = _with_programs(old, options), "compose" if old.deployment.in_containers else "local"
     spec = init.specification(folder, replace(options.init, database=old.database), runtime)
     if spec.name == old.name:
@@ -152,10 +161,35 @@ def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
     files = rendering.project_files(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
-    files[ENV] = env_file.with_values(files[ENV], {key: source.secrets.values[key] for key in _ROLES})
+    files[ENV] = env_file.with_values(
+        files[ENV], {key: name for key, name in source.secrets.values.items() if key in _ROLES}
+    )
     if old.local.user and runtime == "local":
         files[CONFIG] = toml_text.with_table(files[CONFIG], "local", {"user": old.local.user})
     return files
+
+
+def _server_settings(source: Cluster) -> dict[str, str]:
+    """Return the settings of a protected container without which its data may be unusable."""
+    with (
+        tolerated("the copy lacks the container's settings, such as shared_preload_libraries"),
+        source.connected(NODE) as session,
+    ):
+        return dict(session.execute(_SETTINGS).fetchall())
+    return {}
+
+
+def _lasting_image(source: Cluster, postgres: int) -> str:
+    """Return a name of a protected container's image that `haop protect --undo` does not remove."""
+    containers, official = source.runtime.containers(NODE), f"postgres:{postgres}"
+    if not (image := containers.image_id(image_name(source.project.spec.name, postgres))):
+        hint = f"name it, for example: --image {official}"
+        raise Refused(f"haop does not know the container's image with PostgreSQL {postgres}", hint=hint)
+    if image == containers.image_id(official):
+        return official
+    name = f"haop-copy:{postgres}-{image.removeprefix('sha256:')[:12]}"
+    containers.tag(image, name)
+    return name
 
 
 def _without_jobs(preloaded: str) -> dict[str, str]:

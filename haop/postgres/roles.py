@@ -18,6 +18,7 @@ from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, Login, connected, query
 
+GROUP = "haop_roles"  # in a protected container, haop's lines of pg_hba.conf admit its members
 READER = "haop_reader"  # can read all tables; not a superuser
 
 _ITERATIONS = 4096

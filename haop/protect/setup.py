@@ -13,7 +13,7 @@ from haop.postgres.connection import query
 from haop.project import Secrets
 from haop.protect.client import ContainerClient
 
-GROUP = "haop_roles"
+GROUP = roles.GROUP
 # They come first, and match every connection of haop's roles: a later `trust` must admit nobody as one of them.
 RULES = tuple(
     f"{kind:5} all,replication +{GROUP} {rest:21}  # haop protect"

@@ -320,10 +320,14 @@ primary() {
     cat "$HAOP_PASSWORD_FILE" >"$private/password"
     maintain_copy -c 'SET log_statement = none; SET log_error_verbosity = terse; SET default_transaction_read_only = off' \
         -c "$(older_data_sql "${HAOP_ADMIN:-postgres}" "$private/password")" >/dev/null
+    superuser=${HAOP_ADMIN:-postgres}  # the other one may no longer log in
 }
 
 separate() {
     primary
+    if [ "$(maintain_copy -c "SELECT to_regrole('haop_roles')")" ]; then  # of a protected container; a node has its own
+        sed -Ei '/^(wal_keep_size|summarize_wal|port|listen_addresses|(hba|ident)_file) |^(ssl|log|unix_socket)/d' "$private/auto.conf"
+    fi
     maintain_copy -c 'SET default_transaction_read_only = off' \
         -c "WITH changed AS (UPDATE pg_subscription SET subslotname = NULL RETURNING subname)
             SELECT 'disabled x' || encode(textsend(subname::text), 'hex') FROM changed"

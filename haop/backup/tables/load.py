@@ -50,12 +50,18 @@ def roles(link: BoundedConnection) -> dict[str, bool]:
 
 @contextmanager
 def temporary_loader(
-    endpoint: Endpoint, admin: Login, manifest: Manifest, session: Mapping[str, str]
+    endpoint: Endpoint,
+    admin: Login,
+    manifest: Manifest,
+    session: Mapping[str, str],
+    *,
+    owner: str | None = None,
+    group: str | None = None,
 ) -> Iterator[Loader]:
     """Create a role, named like the first new schema, that can create schemas in the database of `admin`.
 
-    At the end its objects are reassigned to the former owner and it is dropped; without a suitable
-    owner it stays, with NOLOGIN.
+    At the end its objects are reassigned to `owner`, by default the former one, and it is dropped; without a suitable
+    owner it stays, with NOLOGIN. It becomes a member of `group`, which pg_hba.conf admits.
 
     Raises:
         Unanswered: the server refused something.
@@ -64,10 +70,12 @@ def temporary_loader(
     role = sql.Identifier(name)
     with connected(endpoint, admin) as link, link.transaction():
         superuser = roles(link)
-        owner = former_owner(manifest, superuser)
+        owner = owner or former_owner(manifest, superuser)
         link.execute("SET LOCAL log_statement = none; SET LOCAL log_min_error_statement = panic")
         link.execute(sql.SQL("CREATE ROLE {} LOGIN PASSWORD {}").format(role, scram.verifier(password)))
         link.execute(sql.SQL("GRANT CONNECT, CREATE ON DATABASE {} TO {}").format(sql.Identifier(admin.database), role))
+        if group:
+            link.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(group), role))
         if owner and not _reaches_superuser(link, owner):
             link.execute(sql.SQL("GRANT {} TO {}").format(sql.Identifier(owner), role))
         existing_schemas = "SELECT nspname FROM pg_namespace WHERE nspname = ANY (%s)"

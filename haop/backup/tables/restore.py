@@ -23,7 +23,8 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.health import sync_nodes
 from haop.model.hint import only_up
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, connected
+from haop.postgres.connection import BoundedConnection, Login, connected
+from haop.postgres.roles import GROUP
 from haop.project.audit import audited
 from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK
@@ -63,14 +64,19 @@ def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
             hint = f"create it in haop psql --superuser -d postgres: CREATE DATABASE {name} OWNER <its owner>;"
             raise Refused(f"the cluster has no database {name} to restore into", hint=hint)
         if (role := selection.role) is not None:
-            cluster.accounts.declared(selection.database, role)
-            _require_loader(link, role, selection.database)
+            is_declared = bool(_login(cluster, selection.database, role))
+            _require_loader(link, role, selection.database, is_declared=is_declared)
     return primary.endpoint
 
 
-def _require_loader(link: BoundedConnection, role: str, database: str) -> None:
+def _login(cluster: Cluster, database: str, role: str) -> Login | None:
+    """Return the login of a declared role; None in a protected container, whose passwords haop does not have."""
+    return cluster.accounts.declared(database, role) if cluster.deployment.manages_nodes else None
+
+
+def _require_loader(link: BoundedConnection, role: str, database: str, *, is_declared: bool) -> None:
     if (is_superuser := load.roles(link).get(role)) is None:
-        raise Refused(f"the cluster has no role {role}", hint=only_up("create it"))
+        raise Refused(f"the server has no role {role}", hint=only_up("create it") if is_declared else "omit --username")
     if is_superuser:
         raise Refused(f"{role} is a superuser, and a load runs the tables' code", hint="omit --username")
     allowed = (
@@ -94,12 +100,11 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
     endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
     spec = cluster.project.spec
     role = _declared_role(spec, selection)
-    login = cluster.accounts.declared(selection.database, role or spec.owner)
-    application = replace(login, session=settings.session_settings(spec.postgres))
+    login, session = _login(cluster, selection.database, role or spec.owner), settings.session_settings(spec.postgres)
     with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
         as_application = role is not None and not load.roles(link).get(role)
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
-        request = script_arguments(link, asked, application.user if as_application else admin.user)
+        request = script_arguments(link, asked, role if role and as_application else admin.user)
     with (
         _advising_an_earlier_time(),
         audited(cluster.project, "restore table") as outcome,
@@ -108,9 +113,11 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
     ):
         dump = TableDump(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
         with (
-            nullcontext(Loader(application, application.user))
-            if as_application
-            else load.temporary_loader(endpoint, admin, dump.manifest, application.session)
+            nullcontext(Loader(replace(login, session=session), login.user))
+            if login and as_application
+            else load.temporary_loader(
+                endpoint, admin, dump.manifest, session, owner=selection.role, group=None if login else GROUP
+            )
         ) as loader:
             loaded = load.load_dump(endpoint, loader, dump)
         record_names(cluster)  # else `haop backup changes` might list the drop of the new schema as a mistake
@@ -165,9 +172,8 @@ def _finish(
     if moves.subjects:
         spec = cluster.project.spec
         final_owner = selection.role or load.former_owner(manifest, load.roles(link)) or owner
-        plan = move_back.plan(
-            link, manifest, names, owner, final_owner, can_log_in=owner == _declared_role(spec, selection)
-        )
+        can_log_in = spec.deployment.manages_nodes and owner == _declared_role(spec, selection)
+        plan = move_back.plan(link, manifest, names, owner, final_owner, can_log_in=can_log_in)
         private_files.ensure_folder(file.parent)
         private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
     tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.listed]

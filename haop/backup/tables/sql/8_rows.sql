@@ -8,7 +8,7 @@ SELECT format($$COPY %s %s TO STDOUT; SELECT '\.';$$, source, '(' || columns || 
 
 -- Extensions and function bodies find objects by their former names. Planning runs the functions of indexes and statistics,
 -- so those are hidden. It still runs those of a partition key, so the role may read only what is restored.
-SELECT '\connect - postgres';
+SELECT '\connect - ' || session_user;
 SELECT format('UPDATE %s SET %snamespace = %s WHERE oid = ANY (%L);', catalogs.classid, prefix, pg_namespace.oid, array_agg(objid))
 FROM moves JOIN objects USING (key) JOIN catalogs USING (classid) JOIN pg_namespace ON nspname = home
 GROUP BY catalogs.classid, prefix, pg_namespace.oid;
