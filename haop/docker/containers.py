@@ -402,6 +402,10 @@ class Containers:
                 message = f"the image {image} has no PostgreSQL: it lacks the user postgres"
                 raise Refused(message, hint="name an image that works like the official image postgres") from error
 
+    def has_foreign_log(self, service: str) -> bool:
+        """Return whether the user chooses the format of a container's log; each line then begins with Docker's time."""
+        return False
+
     def log(self, service: str, since: datetime | None, *, follow: bool, last: int | None = None) -> Iterator[str]:
         """Yield the lines of a container's log; with `last`, only that many from the end."""
         with translate_errors(f"read the log of {service}"):
@@ -409,6 +413,7 @@ class Containers:
                 self.id(service),
                 stream=True,
                 follow=follow,
+                timestamps=self.has_foreign_log(service),
                 since=None if since is None else since.timestamp(),
                 tail="all" if last is None else last,
             )

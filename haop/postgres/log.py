@@ -41,6 +41,7 @@ _LINE = re.compile(
 )
 _BEGIN = re.compile(rb"(?:backend> )*(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) UTC \[\d+\] ")
 _MESSAGE = re.compile(rf"(?P<level>{_LEVEL}) ?: +(?P<text>.*)")
+_AFTER_PREFIX = re.compile(rf"(?:{_LEVEL}) ?:  .*")
 _IMPORTANT = {"LOG", "WARNING", "ERROR", "FATAL", "PANIC"}
 _CONTINUATIONS = {"DETAIL", "HINT", "CONTEXT", "STATEMENT", "QUERY"}
 _NO_ERROR = "00000"
@@ -84,6 +85,24 @@ def parse(lines: Iterable[str], node: str, after: LogLine | None = None) -> Iter
             entry = entry or (replace(after, message="") if after else LogLine(_EPOCH, node, "log", ""))
     if entry:
         yield _joined(entry, more)
+
+
+def with_own_prefix(line: str) -> str:
+    """Rewrite a line with Docker's time and any `log_line_prefix`, so that `parse` reads it.
+
+    >>> with_own_prefix("2026-11-24T08:00:00.123456789Z 09:00 CET shop@shop ERROR:  no LOG:  here")
+    '2026-11-24 08:00:00.123 UTC [0] ERROR:  no LOG:  here'
+    """
+    stamp = line.partition(" ")[0]
+    text = line.replace(f"{stamp} ", "").rstrip("\r")  # Docker repeats its time within a long line
+    if not text or text.startswith("\t"):
+        return text
+    try:
+        at = datetime.fromisoformat(stamp)
+    except ValueError:  # Docker's own error about a damaged log
+        return line
+    found = _AFTER_PREFIX.search(text)
+    return f"{at:%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03} UTC [0] {found[0] if found else f'LOG:  {text}'}"
 
 
 def _joined(entry: LogLine, more: list[str]) -> LogLine:

@@ -41,6 +41,9 @@ class WithUsersContainer(Containers):
         self._ids.pop(NODE, None)  # another container may have got its name, while the former still exists
         return super().inspect(service)
 
+    def has_foreign_log(self, service: str) -> bool:
+        return service == NODE
+
     def _find(self, service: str) -> str | None:
         if service != NODE:
             return super()._find(service)

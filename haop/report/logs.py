@@ -7,6 +7,7 @@ quotation mark or colon: in every `lc_messages`, that is where a query or a valu
 
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from psycopg import errors
 
@@ -29,6 +30,12 @@ _BEFORE_VALUES = re.compile(r"[\w ,.;()/-]*")
 _SESSION = re.compile(
     r"(connection (received|authenticated|authorized)|disconnection|temporary file): |duration: [\d.]+ ms"
     r"|process \d+ (still waiting|acquired)|standby \S+ is now|terminating walsender|recovery (still|finished) waiting"
+)
+_OF_SERVER = re.compile(
+    r"(the )?database system |starting PostgreSQL|listening on |checkpoints? (starting|complete|are)|redo (starts|done)"
+    r"|received (SIGHUP|\w+ shutdown)|shutting down|terminating (connection|walsender|any other)|out of memory"
+    r"|[\w ]+ \(PID \d+\) (was terminated|exited)|password authentication failed|no pg_hba.conf entry|sorry, too many"
+    r"|requested WAL segment|could not (extend|fsync|write to) file|invalid page in block|deadlock detected"
 )
 # A background worker has no client, and may run queries.
 _QUERY = re.compile(r"(statement|execute|duration|AUDIT|cron job|plan|parse tree)\b")
@@ -58,6 +65,14 @@ def entry(line: LogLine, redactor: Redactor, *, of_node: bool) -> str:
     code = f" {line.code}{_condition(line.code)}" if line.code else ""
     client = f" ({redactor.text(line.client)})" if line.client else ""
     return f"{line.at.isoformat(timespec='milliseconds')} {line.level.upper()}{code}{client}: " + "\n    ".join(kept)
+
+
+def without_unknown_text(line: LogLine) -> LogLine:
+    """Hide the text of an entry in a protected container's log, unless it is a known message about the server.
+
+    That log has no SQLSTATE and no client, and also gets what the user's entrypoint and init scripts print.
+    """
+    return line if _OF_SERVER.match(line.message) else replace(line, message=HIDDEN)
 
 
 def guard_file(lines: Iterable[str], redactor: Redactor) -> Iterator[str]:

@@ -58,8 +58,9 @@ def _read_past_damage(containers: "Containers", name: str, since: datetime | Non
         count, _ = intact_tail(containers, name, _TAILS[0])
         if len(recent := _tail(containers, name, count, since)) < count:
             return recent
+    has_times, files = containers.has_foreign_log(name), reversed([*_read_files(containers, name)])
     text = "".join(
-        each for content in reversed([*_read_files(containers, name)]) for each in _parse_records(content, since)
+        f"{time} {part}" if has_times else part for content in files for time, part in _parse_records(content, since)
     )
     return text.removesuffix("\n").split("\n") if text else []
 
@@ -79,9 +80,9 @@ def _read_files(containers: "Containers", name: str) -> Iterator[bytes]:
         yield content
 
 
-def _parse_records(content: bytes, since: datetime | None) -> Iterator[str]:
+def _parse_records(content: bytes, since: datetime | None) -> Iterator[tuple[str, str]]:
     for part in content.split(_RECORD)[1:]:
         with suppress(KeyError, ValueError):  # the record that the cut has truncated
             record = json.loads(_RECORD + part.partition(b"\0")[0])
             if since is None or datetime.fromisoformat(record["time"]) >= since:
-                yield record["log"]
+                yield record["time"], record["log"]

@@ -112,7 +112,7 @@ def merged(
         return damaged_log.read_lines(logs[name], name, since)
 
     shown = since
-    old = (_parse(past(name), name) for name in logs)
+    old = (_parse(past(name), logs[name], name) for name in logs)
     for line in log.merge_by_time(old, since):
         yield line
         shown = line.at
@@ -126,21 +126,21 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
     Reads the end of the log, and the whole log only if needed.
     """
     asked, lines = damaged_log.intact_tail(containers, name, _LINES_AT_FIRST)
-    entries = [*_parse(lines, name)]
+    entries = [*_parse(lines, containers, name)]
     if len(lines) < asked == _LINES_AT_FIRST:
         yield from reversed(entries)
         return
     yield from reversed(shown := entries[1:])  # the first may be truncated
-    entries = [*_parse(damaged_log.read_lines(containers, name, None), name)]
+    entries = [*_parse(damaged_log.read_lines(containers, name, None), containers, name)]
     yield from reversed(entries[: len(entries) - len(shown)])
 
 
-def _parse(lines: Iterable[str], name: str) -> Iterator[LogLine]:
+def _parse(lines: Iterable[str], containers: "Containers", name: str) -> Iterator[LogLine]:
     if name.startswith(VOTER):
         from haop.etcd import client  # noqa: PLC0415 - only clusters over hosts need it
 
         return log.parse(map(client.to_postgres_log_line, lines), name)
-    return log.parse(lines, name)
+    return log.parse(map(log.with_own_prefix, lines) if containers.has_foreign_log(name) else lines, name)
 
 
 def _follow_logs(logs: Mapping[str, "Containers"], after: datetime | None) -> Iterator[LogLine]:
@@ -171,5 +171,5 @@ def _follow_logs(logs: Mapping[str, "Containers"], after: datetime | None) -> It
         while not lines.empty():
             name, line = lines.get()
             batch[name].append(line)
-        entries = log.merge_by_time((_parse(new, name) for name, new in batch.items()), after)
+        entries = log.merge_by_time((_parse(new, logs[name], name) for name, new in batch.items()), after)
         yield from (entry for entry in entries if entry.at != after)
