@@ -12,6 +12,7 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
+from haop.postgres.connection import Login
 from haop.project import intent, planned_work
 from haop.system.clock import SYSTEM_CLOCK
 
@@ -30,19 +31,26 @@ class DrillsFeature(Feature):
             return ()
         ago = f"the last one was {elapsed(last, SYSTEM_CLOCK.now())} ago" if last else "there was none yet"
         production = cluster.project.spec.environment == "production"
+        command = "haop drill suite" if cluster.deployment.manages_nodes else "haop drill restore"
         return (
             Finding(
                 code="drill-overdue",
                 severity=Severity.INFO,
-                hint=Hint("haop drill suite --allow-production", "drill")
-                if production
-                else Hint("haop drill suite", "drill"),
+                hint=Hint(f"{command} --allow-production" if production else command, "drill"),
                 message=f"a drill is overdue: {ago}, and haop.toml wants one every {elapsed_seconds(every)}",
             ),
         )
 
 
 FEATURE = DrillsFeature()
+
+
+def client_login(cluster: Cluster) -> Login:
+    """Return the login of a drill's clients; its database gets the drill's tables.
+
+    In a protected container that is haop's own database, which no trigger or publication of the user sees.
+    """
+    return cluster.accounts.application if cluster.deployment.manages_nodes else cluster.accounts.admin
 
 
 def withdraw(cluster: Cluster) -> None:
@@ -67,4 +75,4 @@ def _drop_ledger(cluster: Cluster) -> Lsn:
     primary = observe_after_stall(cluster.engine.observe).primary
     if not primary:
         raise NoPrimary("there is no longer a primary", hint="haop status")
-    return queries.drop_ledger(primary.endpoint, cluster.accounts.admin, cluster.project.spec.database)
+    return queries.drop_ledger(primary.endpoint, cluster.accounts.admin, client_login(cluster).database)

@@ -72,7 +72,8 @@ def find(project: Project, wanted: str) -> Path:
     """
     files = _files(project)
     if not files:
-        raise Refused("this project has no completed drill", hint=Hint("haop drill failover", "drill"))
+        name = "failover" if project.spec.deployment.manages_nodes else "restore"
+        raise Refused("this project has no completed drill", hint=Hint(f"haop drill {name}", "drill"))
     if wanted == LAST:
         return files[max(files, key=lambda name: (name[:1].isdigit(), name))]
     matching = [wanted] if wanted in files else sorted(name for name in files if name.startswith(wanted))

@@ -25,7 +25,12 @@ _DETECT_EXIT = (0.0, 0.05, 0.5)  # the guard detects that the process has exited
 _DETECT_HANG = (1.6, 2.0, 3.0)  # a server that hangs: the guard probes it three times
 _FAILOVER = {"local": (0.05, 0.15, 0.7), "compose": (0.1, 0.25, 1.5)}  # fence, promote, reconnect
 _WATCHER_FAILOVER = (0.5, 1.5, 4.0)  # Patroni, when the watcher reports that the primary's container has exited
-_DEFAULT_SECONDS = {"local": 7.0, "compose": 12.0, "hosts": 40.0}  # default for a drill without earlier runs
+_DEFAULT_SECONDS = {
+    "local": 7.0,
+    "compose": 12.0,
+    "container": 12.0,
+    "hosts": 40.0,
+}  # default for a drill without earlier runs
 _RECENT_RUNS = 5
 
 
@@ -60,7 +65,8 @@ def require_permission(cluster: Cluster, *, given: bool) -> None:
     spec = cluster.project.spec
     if spec.environment != "production" or given:
         return
-    losses = "" if spec.durability == "sync" else '; with durability = "async" they can also lose acknowledged writes'
+    is_lossless = spec.durability == "sync" or len(spec.nodes) == 1
+    losses = "" if is_lossless else '; with durability = "async" they can also lose acknowledged writes'
     raise Refused(
         f"'{spec.name}' is a production cluster: drills interrupt its clients{losses}",
         hint="if you mean it: --allow-production",
@@ -95,7 +101,7 @@ def require_connections(cluster: Cluster, primary: str, wanted: int) -> None:
     if free is not None and wanted + _SPARE_CONNECTIONS > free:
         raise Refused(
             f"the clients of the drill need {wanted} connections, and {primary} has {max(0, free)} free",
-            hint="use fewer --clients and --readers, or raise max_connections in haop.toml",
+            hint="use fewer --clients and --readers, or raise max_connections",
         )
 
 

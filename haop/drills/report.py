@@ -327,7 +327,7 @@ def compile_report(run: Run) -> Report:
         bucket_span=(start - fault_at, end - fault_at),
         settings=_settings(run),
         promoted_by=promoter,
-        note=NOTES[promoter],
+        note=NOTES[promoter] if len(run.stage.nodes) > 1 else "the test clients wrote only to haop's own database",
         salvaged_bytes=run.stage.salvaged_bytes,
         application=measure_pages(ledger, database_seconds=measured.write_recovery_seconds, old=old),
         occasion=run.options.occasion,
@@ -365,7 +365,7 @@ def _events(run: Run, measured: Measurement) -> tuple[Event, ...]:
             successes = (ended - fault_at for _, ended in log.successes(surviving=True))
             if (resumed := next((at for at in successes if at >= recovered), None)) is not None:
                 events.append(Event(resumed, f"{log.client} writes again", run.stage.new_primary, "clients"))
-    if measured.redundancy_seconds is not None:
+    if measured.redundancy_seconds is not None and len(run.stage.nodes) > 1:
         events.append(Event(measured.redundancy_seconds, "every standby streams", None, "drill"))
     return tuple(sorted(events, key=lambda event: event.seconds))
 

@@ -58,6 +58,7 @@ class DrillRun:
         self.cluster = cluster
         self.options = options or DrillOptions()
         self.drill = drill
+        self.login = feature.client_login(cluster)
         self.progress = progress
         self.ledger = Ledger(fails_over=drill.fails_over, witnesses=[*drill.witnesses])
         self.stage = Stage(cluster, self.ledger, self.options.max_outage_seconds)
@@ -89,7 +90,7 @@ class DrillRun:
                     if not self.ledger.fails_over:
                         with self.outage_limit():
                             self.settle()
-                    with self.progress.step("restore redundancy"):
+                    with self.progress.step("restore redundancy" if len(self.stage.nodes) > 1 else "check the server"):
                         self.stage.restore_redundancy(standbys_unaffected=self.drill.keeps_standbys)
                         time.sleep(scaled(COOL_DOWN_SECONDS))
                 self.await_whole_cluster()
@@ -120,6 +121,10 @@ class DrillRun:
         """Refuse a cluster without healthy replication: its figures would mean something else."""
         if reason := self.drill.unsupported_reason(self.cluster):
             raise Refused(reason, hint=Hint("the drills that this cluster can run: haop drill list", "drill"))
+        container = self.cluster.project.spec.container
+        # There the clients are haop's superuser, which runs no statement of the user.
+        if container and (self.options.load.script or self.options.route == "endpoint"):
+            raise Refused(container.needs_cluster("--sql" if self.options.load.script else "--route endpoint"))
         assessment = status.observe(self.cluster)
         # The clients of a drill connect like the application.
         locked_out = (f for f in assessment.findings if f.code in access.OUTAGE_CODES)
@@ -127,7 +132,7 @@ class DrillRun:
         if finding or not assessment.status.primary:
             reason, hint = (finding.message, finding.hint) if finding else (str(assessment.health), None)
             raise NoPrimary(f"drill not started: {reason}", hint=hint or "haop status")
-        if not assessment.status.standbys:
+        if self.cluster.deployment.manages_nodes and not assessment.status.standbys:
             raise NoPrimary("drill not started: there is no standby to promote", hint="add a node to haop.toml")
         wanted = "endpoint" if self.drill.through_endpoint else self.options.route
         wanted = "direct" if self.drill.through_network else wanted
@@ -172,10 +177,10 @@ class DrillRun:
     @contextmanager
     def ledger_table(self) -> Iterator[None]:
         """Create the clients' tables on every node before they start, and read them back after they stop."""
-        engine, runtime, spec = self.cluster.engine, self.cluster.runtime, self.cluster.project.spec
+        engine, runtime, login = self.cluster.engine, self.cluster.runtime, self.login
         with self.progress.step("create the drill's table on every node"):
             made = queries.make_ledger(
-                runtime.endpoint(self.ledger.old_primary), self.cluster.accounts.admin, spec.database, spec.owner
+                runtime.endpoint(self.ledger.old_primary), self.cluster.accounts.admin, login.database, login.user
             )
             engine.await_replay(made, held=True)  # clients read from every standby
             # `haop backup changes` leaves these tables out by name. After the fault, the backup service may be down.
@@ -186,7 +191,7 @@ class DrillRun:
     @contextmanager
     def clients(self) -> Iterator[None]:
         """Run the clients and the observer."""
-        login, reconnects = self.cluster.accounts.application, self.drill.reconnects
+        login, reconnects = self.login, self.drill.reconnects
         network = self.stage.network if self.drill.through_network else None
         # By default a thread may hold the GIL for 5 ms, which is a client's whole interval.
         before = sys.getswitchinterval()
@@ -331,7 +336,7 @@ class DrillRun:
             if (primary := self.cluster.engine.observe().primary) and primary.name != self.ledger.old_primary:
                 self.stage.new_primary = primary.name
             endpoint = self.cluster.runtime.endpoint(self.stage.new_primary or self.ledger.old_primary)
-            database = self.cluster.project.spec.database
+            database = self.login.database
             self.ledger.read_back(*queries.read_ledger(endpoint, self.cluster.accounts.admin, database))
 
     def add_guard_phases(self) -> None:

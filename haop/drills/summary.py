@@ -8,6 +8,7 @@ from haop.drills.ledger import Ledger, Operation
 from haop.drills.measure import ClientFigures, Measurement, Result
 from haop.drills.report import Application, Promoter, Report
 from haop.drills.series import FIGURES, Series, Spread, spread
+from haop.model.config.deployment import CONTAINER
 from haop.model.lsn import Lsn
 from haop.model.text import seconds, size
 from haop.operations import salvage
@@ -150,8 +151,9 @@ def figures(report: Report) -> Iterator[Figure]:
         yield Figure("longest gap between writes", seconds(measured.longest_write_gap_seconds))
     for script in measured.scripts:
         yield Figure("your SQL succeeded", f"{script.succeeded:,} times")
-    yield Figure("redundancy restored after", seconds(measured.redundancy_seconds))
-    yield Figure("split-brain writes", str(len(measured.old_primary)), "0")
+    if report.settings.get("runtime") != CONTAINER.runtime:
+        yield Figure("redundancy restored after", seconds(measured.redundancy_seconds))
+        yield Figure("split-brain writes", str(len(measured.old_primary)), "0")
     yield Figure("committed, answer lost", str(len(measured.recovered)))
     anomalies = len({*measured.effects.duplicate, *measured.effects.torn, *measured.effects.reordered})
     yield Figure("duplicate, torn or reordered", str(anomalies), "0")
@@ -218,7 +220,8 @@ def advice(report: Report) -> Iterator[str]:
     if report.verdict.result is Result.MISSED:
         yield "Find the cause: the timeline here, haop events, haop logs --level warning. Then repeat the drill."
     if report.verdict.result is Result.PASSED:
-        yield "Repeat it regularly, and after each change of the cluster: haop drill suite."
+        name = "restore" if measured.restoration else "suite"
+        yield f"Repeat it regularly, and after each change of the cluster: haop drill {name}."
 
 
 class AnomalousRow(NamedTuple):

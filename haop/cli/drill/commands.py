@@ -178,7 +178,7 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
     if record := intent.read(cluster.project):
         Terminal(yes).confirm(f"Interrupted: {record.summary}. Repair the cluster?")
         primary = repair(cluster, Terminal())
-    show(healed(record, primary), as_json)
+    show(healed(record, primary, has_standbys=cluster.deployment.manages_nodes), as_json)
 
 
 app.command("follower")(follow.drill)

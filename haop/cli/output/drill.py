@@ -15,6 +15,7 @@ from haop.drills.report import Application, Report
 from haop.drills.scenarios import drills
 from haop.drills.series import ENOUGH_FOR_P95, FIGURES, Series, Suite
 from haop.drills.summary import HEADINGS, MEANINGS, AnomalousRow
+from haop.model.config.deployment import CONTAINER
 from haop.model.text import seconds, shortened, sparkline
 
 _CAVEAT = "bold yellow"
@@ -170,7 +171,7 @@ def rows(found: Sequence[AnomalousRow]) -> RenderableType:
     return Group(table, *(Text(f"{kind}: {MEANINGS[kind]}", "dim") for kind in kinds))
 
 
-def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
+def catalogue(reasons: Mapping[str, str | None], *, only_restore: bool = False) -> RenderableType:
     """Return the drills, and why one is not available."""
     table = FittedTable(
         [
@@ -184,7 +185,8 @@ def catalogue(reasons: Mapping[str, str | None]) -> RenderableType:
         drill, style = drills()[name], "dim" if reason else ""
         effect = Text.assemble((drill.does, style), (f"\nnot available: {reason}", "yellow") if reason else "")
         table.add_row(Text(name, style or "bold"), effect, Text(drill.rehearses, style), Text(drill.expects, style))
-    return Group(table, Text("run one: haop drill run NAME; all: haop drill suite", "dim"))
+    usage = "run it: haop drill restore" if only_restore else "run one: haop drill run NAME; all: haop drill suite"
+    return Group(table, Text(usage, "dim"))
 
 
 def _styled(result: Result, reports: Sequence[Report], *, upper: bool = False) -> Text:
@@ -248,8 +250,10 @@ def _verdict(drill: Report) -> Text:
         _styled(drill.verdict.result, [drill], upper=True),
         f"  {drill.fault}{'' if drill.new_primary else ':'} {summary.outcome(drill)}",
         _no_failover([drill]),
-        f" · PostgreSQL {settings['postgres']}, {settings['engine']}, {settings['runtime']}, {settings['durability']}",
+        f" · PostgreSQL {settings['postgres']}",
     )
+    if settings["runtime"] != CONTAINER.runtime:
+        line.append(f", {settings['engine']}, {settings['runtime']}, {settings['durability']}")
     for reason in drill.verdict.reasons:
         line.append(f"\n  {shortened(reason)}", "red")
     if drill.application and drill.application.cause:

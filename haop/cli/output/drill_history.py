@@ -18,6 +18,8 @@ from haop.project import Project
 
 def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
     reasons = {name: drill.unsupported_reason(cluster) for name, drill in drills().items()}
+    if container := cluster.project.spec.container:
+        reasons |= dict.fromkeys(reasons.keys() - {"restore"}, f"needs a cluster: {container.adopt_command}")
     listed = [
         {
             "name": name,
@@ -42,7 +44,10 @@ def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
         }
         for name, drill in ((name, drills()[name]) for name in failover_faults)
     ]
-    return Result([tables.catalogue(reasons)], {"schema": "haop.drill.list/2", "drills": listed, "faults": faults})
+    return Result(
+        [tables.catalogue(reasons, only_restore=bool(container))],
+        {"schema": "haop.drill.list/2", "drills": listed, "faults": faults},
+    )
 
 
 def history(past: History, alerts: Sequence[AlertRun], worse: Sequence[str]) -> Result:

@@ -30,10 +30,11 @@ def alerts(results: Sequence[AlertResult]) -> Result:
     return Result([_alert_table(results)], {"schema": "haop.drill.alert/1", "alerts": [*map(document, results)]}, code)
 
 
-def healed(record: Intent | None, primary: str | None) -> Result:
+def healed(record: Intent | None, primary: str | None, *, has_standbys: bool) -> Result:
     text, what = "nothing to repair: no drill or switchover was interrupted", None
     if record:
-        text = f"repaired after: {record.summary}; {primary} is primary, all standbys are streaming"
+        text = f"repaired after: {record.summary}"
+        text += f"; {primary} is primary, all standbys are streaming" if has_standbys else ""
         what = {"action": record.action, "node": record.node, "at": record.at}
     return Result([Text(text)], {"schema": "haop.drill.heal/1", "healed": what, "primary": primary})
 

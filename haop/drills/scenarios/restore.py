@@ -9,6 +9,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.cluster import Cluster
 from haop.drills import queries
+from haop.drills.feature import client_login
 from haop.drills.ledger import Ledger, Outcome, Restoration
 from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
@@ -84,13 +85,14 @@ def _restore_staging_cluster(stage: Stage, target: Target) -> tuple[str, str, fr
     newest = choice.find_route(service.read(), target, SYSTEM_CLOCK.now()).backups[0].id
     try:
         recovery = Recovery.plan_for_running(stage.cluster, target, NO_PROGRESS)
-        database = stage.cluster.project.spec.database
+        database = client_login(stage.cluster).database
         found = recovery.audit(database, queries.ROWS, lambda event: stage.note(event, stage.target))
     except HaopError as error:
         return newest, f"backup {newest} cannot be restored: {error.message}", frozenset()
     damage, restored = "", recovery.choice.backup.id
     if not found.indexes_valid:
-        damage = f"a table or an index of backup {restored} is damaged; find the damaged node: haop check --contents"
+        damage = f"a table or an index of backup {restored} is damaged"
+        damage += "; find the damaged node: haop check --contents" if len(stage.nodes) > 1 else ""
         with tolerated("the damage was not stored for haop status"):  # the service may be that of an older release
             recovery.service.run("unsound", restored)
     elif recovery.warnings:  # the restore fell back to an older backup

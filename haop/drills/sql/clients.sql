@@ -10,6 +10,6 @@ SELECT
 FROM pg_stat_activity
 WHERE backend_type = 'client backend'
     AND usename <> ALL (%s)
-    AND NOT (usename = 'postgres' AND application_name LIKE 'haop%%')
+    AND NOT (usename IN ('postgres', session_user) AND application_name LIKE 'haop%%')
 GROUP BY usename, application_name
 ORDER BY count(*) DESC
