@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from haop.cluster import Cluster
+from haop.cluster import Cluster, unmanaged_hints
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.status import ClusterStatus
@@ -29,7 +29,7 @@ def refusal_hint(cluster: Cluster) -> str:
     """Return what to do if the primary refuses the application's role."""
     spec = cluster.project.spec
     if not cluster.deployment.manages_nodes:
-        return Hint("if the database or its role was renamed, correct [database] in haop.toml; then: haop up", "up")
+        return unmanaged_hints.RENAMED
     if retired_passwords.read(cluster.project).get(spec.owner) == cluster.accounts.application.password:
         files = "your application's files and haop's .env" if spec.application.service else ".env"
         restart = "docker compose up --detach" if spec.application.shares_machine else "restart the application"

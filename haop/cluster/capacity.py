@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
-from haop.cluster import Cluster, certificate_expiry, limits, trends
+from haop.cluster import Cluster, certificate_expiry, limits, trends, unmanaged_hints
 from haop.cluster.trends import History
 from haop.model.finding import Finding, Gap
 from haop.model.server import Slot
@@ -32,9 +32,9 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     yield from limits.slots(spec, {name: slots for name, (_, slots) in loads.items()}, disks)
     yield from limits.certificates(ends.result(), status.at)
     for name, (load, _) in loads.items():
-        yield from limits.server(name, load, history)
+        yield from unmanaged_hints.applied(spec, limits.server(name, load, history))
         if status.node(name) in status.primaries:
-            yield from limits.primary(name, load, history)
+            yield from unmanaged_hints.applied(spec, limits.primary(name, load, history))
 
 
 def _load(cluster: Cluster, node: Reachable) -> tuple[ServerStats, tuple[Slot, ...]] | None:

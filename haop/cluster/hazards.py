@@ -6,6 +6,7 @@ facts, which cost two more connections to each node.
 
 from collections.abc import Iterator, Mapping
 
+from haop.cluster import unmanaged_hints
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Finding, Severity
@@ -14,6 +15,7 @@ from haop.model.service import DiskFacts
 from haop.model.settings import HOT_STANDBY_LIMITS
 
 REWRITE_HBA = Hint("remove stack/pg_hba.conf, then haop up: it writes the file again and reloads every node", "up")
+_WITHIN_CONTAINER = {"", "127.0.0.1", "::1", "localhost"}  # the official image trusts these
 _UNSAFE_IF_OFF = {
     "fsync": "a power failure may corrupt its data",
     "full_page_writes": "pages that a crash left half-written cannot be repaired",
@@ -23,9 +25,10 @@ _UNSAFE_IF_OFF = {
 def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: str | None) -> Iterator[Finding]:
     """Yield findings about the durability, replication, access rules and collations of the servers that answered."""
     for node, server in servers.items():
-        yield from _durability(spec, node, server)
-        yield from _replication(spec, node, server, servers.get(primary or ""))
-        yield from _access(spec, node, server)
+        yield from unmanaged_hints.applied(spec, (*_durability(spec, node, server), *_access(spec, node, server)))
+        if spec.deployment.manages_nodes:
+            yield from _replication(spec, node, server, servers.get(primary or ""))
+            yield from _replication_access(spec, node, server)
         for name in server.collations:
             yield Finding(
                 code="collation-changed",
@@ -142,20 +145,24 @@ def _replication(spec: ClusterSpec, node: str, server: ServerFacts, primary: Ser
 
 
 def _access(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Finding]:
+    is_managed = spec.deployment.manages_nodes
     for rule in server.rules:
         line = f"line {rule.line} of pg_hba.conf on {node}"
         if rule.error:
             message = f"{line}: {rule.error}"
             yield Finding(code="hba-broken", severity=Severity.ERROR, node=node, message=message, hint=REWRITE_HBA)
-        elif rule.weak:
+        elif rule.weak and (is_managed or rule.address not in _WITHIN_CONTAINER):
             is_trust = rule.method == "trust"
             yield Finding(
                 code="hba-weak",
-                severity=Severity.ERROR if is_trust else Severity.WARNING,
+                severity=Severity.ERROR if is_trust and is_managed else Severity.WARNING,
                 node=node,
                 message=f"{line} is {rule.method}{': no password is needed' if is_trust else ''}",
                 hint=REWRITE_HBA,
             )
+
+
+def _replication_access(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[Finding]:
     replication = [rule for rule in server.rules if "replication" in rule.databases]
     if not replication:
         message = f"pg_hba.conf on {node} has no line for replication: standbys cannot connect"

@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import TypeAlias
 
 from haop import catalogue
+from haop.cluster import unmanaged_hints
 from haop.doctor.facts import Facts
 from haop.model.finding import Finding, Gap, Severity
 
@@ -69,11 +70,12 @@ class Check:
 
     def examine(self, facts: Facts) -> Diagnosis:
         results = [*self.judge(facts)]
+        findings = (replace(each, code=self.code) for each in results if isinstance(each, Finding))
         gaps = [each for each in results if isinstance(each, Gap)]
         return Diagnosis(
             code=self.code,
             group=self.group,
-            findings=tuple(replace(each, code=self.code) for each in results if isinstance(each, Finding)),
+            findings=tuple(unmanaged_hints.applied(facts.spec, findings)),
             gaps=tuple(dict.fromkeys(gap.why for gap in gaps)),
             failed=any(gap.failed for gap in gaps),
             applies=all(gap.applies for gap in gaps),

@@ -20,6 +20,7 @@ from haop.doctor.facts import Facts
 from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
 from haop.errors import HaopError
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.project import Project
@@ -36,6 +37,17 @@ REGISTRY: tuple[Check, ...] = (
     *CONTAINERS,
     *TRUST,
 )
+# The checks for a protected container. The others are about standbys, or about what haop configures only in a cluster.
+_FAMILIES_OF_ANY_SERVER = ("backup-", "connections-", "disk-", "env-", "offsite-", "stack-")
+OF_ANY_SERVER = {
+    "addon-down", "application-read-only", "application-refused", "checkpoints-forced", "clock-skew",
+    "collation-changed", "commit-not-durable", "data-in-folder", "data-mode", "database-missing", "deadlocks",
+    "definer-open", "drill-overdue", "folder-writable", "guard-absent", "guard-stalled", "hba-broken", "hba-weak",
+    "interrupted", "long-transaction", "memory-short", "no-primary", "not-applied", "not-durable", "not-examined",
+    "not-ignored", "not-in-haop-toml", "other-data", "password-committed", "password-differs", "program-missing",
+    "record-damaged", "refuses-haop", "role-hindered", "role-missing", "secrets-readable", "slot-growing",
+    "transaction-id-age", "up-refused",
+}  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +89,16 @@ def examine(project: Project) -> Examination:
     return judge(gather(project))
 
 
+def _applies(check: Check, spec: ClusterSpec) -> bool:
+    is_of_runtime = check.runtime in {None, spec.runtime}
+    if spec.deployment.manages_nodes:
+        return is_of_runtime
+    return check.code in OF_ANY_SERVER or (is_of_runtime and check.code.startswith(_FAMILIES_OF_ANY_SERVER))
+
+
 def judge(facts: Facts) -> Examination:
     """Run every check of this runtime; findings of `haop status` without a check are included."""
-    checks = [check for check in REGISTRY if check.runtime in {None, facts.spec.runtime}]
+    checks = [check for check in REGISTRY if _applies(check, facts.spec)]
     known = {check.code for check in checks}
     unregistered = tuple(
         Diagnosis(code=code, group=Group.CLUSTER, findings=findings)

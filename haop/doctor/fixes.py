@@ -40,7 +40,7 @@ def plan(project: Project, facts: Facts) -> tuple[Fix, ...]:
         *_gitignore(project, facts),
         *_stack(project, facts),
         *_etcd(project, facts),
-        *_cluster(project, facts),
+        *(_cluster(project, facts) if facts.spec.deployment.manages_nodes else ()),
     )
 
 

@@ -124,6 +124,8 @@ def _examine_nodes(cluster: Cluster, assessment: status.Assessment | Gap) -> _No
 
 def _observed_nodes(cluster: Cluster, observed: ClusterStatus) -> _Nodes:
     of_runtime = in_background(partial(_disks_and_containers, cluster), name="containers")
+    if not cluster.deployment.manages_nodes:
+        return _Nodes(_in_parallel(observed.nodes, partial(_server, cluster)), {}, *of_runtime.result(), (), {})
     stale = in_background(partial(_stale, cluster, observed), name="searches")
     servers = _in_parallel(observed.nodes, partial(_server, cluster))
     stale_primaries = {node.name: _has_primary_data(cluster, node) for node in observed.nodes if _is_stopped(node)}

@@ -59,7 +59,7 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         "sends a message",
         _messages(facts),
         (ALERT,),
-        Hint("haop drill alert standby-not-streaming", "drill"),
+        "haop notify test" if facts.spec.container else Hint("haop drill alert standby-not-streaming", "drill"),
     )
     if (own := facts.protection.pairing) and not own.is_ended:
         reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
@@ -75,7 +75,8 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         reboot = ("host-down",), Hint("haop drill run host-down", "drill")
         machine = answer("lost_machine", lost, _other_host(facts), *reboot)
     else:
-        reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
+        by_hand = Hint("reboot, then: haop status")
+        reboot = ("power-cut",), by_hand if facts.spec.container else Hint("haop drill run power-cut", "drill")
         how = "the database, in the offsite store; the service is down until haop up --from-backup"
         machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)
     return (
@@ -120,6 +121,8 @@ def _unobserved(facts: Facts) -> Iterator[Obstacle]:
     elif facts.assessment.status.blocked and not facts.primary:
         yield "haop cannot reach the ports of the running nodes", "haop explain port-blocked"
     elif not any(facts.assessment.status.reachable):
+        if facts.spec.container:  # haop up does not start it
+            yield "haop cannot examine the database", "haop status"
         yield "no node is running", "haop up"
 
 
@@ -142,6 +145,8 @@ def _streaming(facts: Facts) -> list[str]:
 
 def _failover(facts: Facts) -> Iterator[Obstacle]:
     spec = facts.spec
+    if spec.container:
+        yield "no second server takes over", spec.container.adopt_command
     if spec.deployment.has_guard and not spec.guard.enabled:
         yield "the guard is turned off", "set enabled = true under [guard] in haop.toml, then: haop up"
     yield from _of_findings(facts, "no-primary", "two-primaries", "folder-lost", *_GUARD, "no-candidate", NOT_EXAMINED)
@@ -157,6 +162,8 @@ def _boot(facts: Facts) -> Iterator[Obstacle]:
             continue
         if isinstance(container, Gap) or not container.running:
             yield f"{name} is not running, so Docker may not start it", "haop up"
+        elif spec.container and name not in spec.sidecars and container.restart not in {"always", "unless-stopped"}:
+            yield f"Docker does not start {spec.container}", "give it the restart policy unless-stopped"
         elif container.restart == "no":
             yield f"Docker does not restart {name}", f"docker update --restart unless-stopped {spec.name}-{name}-1"
     if spec.deployment.has_guard and not spec.guard.enabled:

@@ -13,8 +13,6 @@ from haop.model.text import one_line
 from haop.operations.status import observe
 from haop.project import Project
 
-_NOT_RUNNING = "guard not running: no automatic failover"
-
 
 def result(cluster: Cluster, seen: Overview) -> Result:
     project = cluster.project
@@ -28,13 +26,16 @@ def _lines(project: Project, seen: Overview) -> Iterator[str]:
     problems = [] if runtime_problem else seen.state.get("trouble", [])  # each of them would repeat that reason
     form = "a service, " if guard and guard.is_service else ""
     at_boot = f"started by {seen.starter}" if seen.starter else f"not started; to change that: {seen.remedy}"
+    lacks, duty = "no automatic failover", "fail over"
+    if not project.spec.deployment.manages_nodes:
+        lacks, duty = "no alerts; start it: haop up", "watch the container"
     lines = [
-        f"guard running since {guard.since} ({form}process {guard.pid})" if guard else _NOT_RUNNING,
+        f"guard running since {guard.since} ({form}process {guard.pid})" if guard else f"guard not running: {lacks}",
         f"priority: {guard.priority}" if guard else None,
         f"at boot: {at_boot}",
         seen.stalled and f"stalled: {seen.stalled}; start a new guard: haop up",
         seen.idle_reason and f"idle: {seen.idle_reason}",
-        runtime_problem and f"cannot fail over: {runtime_problem}; start a new guard: haop up",
+        runtime_problem and f"cannot {duty}: {runtime_problem}; start a new guard: haop up",
         *(f"problem: {line}" for line in problems),
         *(f"{e.at.astimezone():%Y-%m-%d %H:%M:%S} {e.action} {e.outcome}: {e.detail}" for e in seen.events),
     ]

@@ -44,7 +44,7 @@ def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
     """Return the cluster line, the table of nodes, the sidecars, the findings with the worst first."""
     sidecars = _sidecars(spec, assessment)
     findings = sorted(_shown(spec, assessment), key=lambda finding: list(Severity).index(finding.severity))
-    head = _cluster_line(spec, assessment), _nodes(spec, assessment)
+    head = _cluster_line(spec, assessment), (_nodes if spec.managed_nodes else _container_line)(spec, assessment)
     return Group(*head, *_other_machine(assessment.contact), *sidecars, *map(finding_text, findings))
 
 
@@ -80,6 +80,7 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
             for name, sidecar in assessment.sidecars.items()
         ],
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
+        **({"container": asdict(spec.container)} if spec.container else {}),
         **({"follow": _contact_document(assessment.contact)} if assessment.contact else {}),
         "findings": findings_document(assessment.findings),
     }
@@ -150,13 +151,14 @@ def _moment(at: float | None) -> str | None:
 def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
     observed, health = assessment.status, assessment.health
     verb = " is " if health in HEALTH_STYLES else " has "
-    line = Text.assemble(
-        (spec.name, "bold"),
-        verb,
-        (str(health), HEALTH_STYLES.get(health, "bold red")),
-        " · ",
-        f"PostgreSQL {_version(assessment, spec)} · {spec.engine} · {spec.runtime} · {spec.durability}",
-    )
+    word = str(health)
+    if spec.container and health not in HEALTH_STYLES:
+        word = "other data" if observed.nodes[0].service.other_data else "no usable server"
+    line = Text.assemble((spec.name, "bold"), verb, (word, HEALTH_STYLES.get(health, "bold red")))
+    line.append(f" · PostgreSQL {_version(assessment, spec)}")
+    if spec.container:
+        return line.append(f" · protects {spec.container}")
+    line.append(f" · {spec.engine} · {spec.runtime} · {spec.durability}")
     if primary := observed.primary:
         since = primary.server.primary_since
         line.append(f" · primary {primary.name}" + (f" for {elapsed(since, observed.at)}" if since else ""))
@@ -194,6 +196,15 @@ def _port(spec: ClusterSpec, name: str) -> int:
 
 def _version(assessment: Assessment, spec: ClusterSpec) -> str:
     return next((format_version(node.server.version_num) for node in assessment.status.reachable), str(spec.postgres))
+
+
+def _container_line(spec: ClusterSpec, assessment: Assessment) -> Text:
+    (node,) = assessment.status.nodes
+    state = _state(spec, assessment, node)
+    line = Text.assemble((f"{node.name} ", "bold"), (state, "green" if state == "running" else "red"))
+    if isinstance(node, Reachable):
+        line.append(f" on {node.endpoint} for {elapsed(node.server.started_at, assessment.status.at)}")
+    return line
 
 
 def _nodes(spec: ClusterSpec, assessment: Assessment) -> FittedTable:
@@ -247,6 +258,8 @@ def _state(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) -> str:
         return "streaming" if assessment.status.streams(node.name, from_elsewhere=spec.follows) else "not streaming"
     if node.service.fenced:
         return "fenced"
+    if node.service.other_data:
+        return "other data"
     return "unreachable" if node.service.state is State.RUNNING else str(node.service.state)
 
 
@@ -263,8 +276,8 @@ def _node_document(spec: ClusterSpec, assessment: Assessment, node: NodeStatus) 
     slot, sender = observed.slot(spec.node(node.name).slot), observed.sender(node.name)
     document: dict[str, Any] = {
         "name": node.name,
-        "host": node.endpoint.host,
-        "port": node.endpoint.port,
+        "host": node.endpoint.host if node.endpoint.port else None,
+        "port": node.endpoint.port or None,
         "service": str(node.service.state),
         "fenced": node.service.fenced,
         "intruder": node.service.intruder,

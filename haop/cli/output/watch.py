@@ -78,7 +78,8 @@ class Screen:
             parts += _log_rows(self._log(self._opened, max(left, 1)))[-max(left, 1) :]
         keys = " · ".join(f"{number} {name}" for number, name in enumerate(self._names, start=1))
         order = "as in haop.toml" if self._sorted else "sorts by lag"
-        return Group(*parts, Text(f"\nlog: {keys} · s {order} · q quits", "dim"))
+        keys += f" · s {order}" if len(self._names) > 1 else ""
+        return Group(*parts, Text(f"\nlog: {keys} · q quits", "dim"))
 
     def _ordered(self, snapshot: Snapshot) -> Assessment:
         """Return the nodes in the order of `haop.toml`; if sorted, unreachable nodes first, then by descending lag."""

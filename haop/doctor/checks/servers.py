@@ -71,7 +71,7 @@ def password_differs(facts: Facts) -> Results:
 def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, str]]:
     """For each role, the key of its password in `.env`, and the password."""
     keys = {role: facts.spec.password_key(role) for role in facts.spec.roles}
-    return {
+    expected = {
         **{role: (key, secrets.values[key]) for role, key in keys.items() if secrets.values.get(key)},
         secrets.admin_user: (ADMIN_KEY if secrets.admin_user == ADMIN else "POSTGRES_PASSWORD", secrets.admin_password),
         # An adopted application may have its own; application-refused says if neither works.
@@ -84,6 +84,7 @@ def _expected_passwords(facts: Facts, secrets: Secrets) -> dict[str, tuple[str, 
         secrets.rewind_user: ("REWIND_PASSWORD", secrets.rewind_password),
         secrets.monitor_user: ("MONITOR_PASSWORD", secrets.monitor_password),
     }
+    return {role: (key, password) for role, (key, password) in expected.items() if password}
 
 
 @_check("database-missing")
