@@ -40,6 +40,7 @@ from haop.model.service import State
 from haop.operations import placement, status, up
 from haop.operations.apply import apply
 from haop.operations.init import write_project
+from haop.postgres.connection import query
 from haop.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
 from haop.project.audit import audited
 from haop.project.placement import PlacementFailed
@@ -82,7 +83,9 @@ def execute(
         except PlacementFailed as error:
             return _execute(placement.store(cluster, error.instead), record, progress, passwords)
     except _RehearsalFailed as error:
-        _abandon(cluster, record)
+        if not record.was_protected:
+            remove_resources(cluster, record)
+            _remove_files(folder)
         message = f"the rehearsal failed, and {record.container} is unchanged: {error.message}"
         raise Refused(
             message, hint=error.hint or Hint("remove the cause, then run haop adopt again", "adopt")
@@ -293,15 +296,19 @@ def _replacing_rehearsal(cluster: Cluster, record: AdoptionRecord) -> Iterator[N
     apply(cluster, NO_PROGRESS)
 
 
-def _abandon(cluster: Cluster, record: AdoptionRecord) -> None:
-    """Remove the Docker resources and the project files that the adoption has created."""
-    folder = cluster.project.root
+def remove_resources(cluster: Cluster, record: AdoptionRecord) -> None:
+    """Remove the override and the Docker resources of an adoption whose old container still has the data."""
+    if record.override and record.prepared:
+        override_file.remove(record.override)
     with connect_client() as docker, tolerated("containers or volumes of the rehearsal may be left"):
         cluster.runtime.down(volumes=True, report=lambda _: None)
         if record.override:
             docker.remove_volume(placeholder_volume.name(record.override))
         if record.dump:
             docker.remove_volume(cluster.project.spec.application.volumes["db1"])
+
+
+def _remove_files(folder: Path) -> None:
     for name in (STACK, DOT_HAOP):
         shutil.rmtree(folder / name, ignore_errors=True)
     for name in (CONFIG, ENV, f"{ENV}.example"):
@@ -382,6 +389,9 @@ def _move_data_directory(
         return record
     spec, data_volume = cluster.project.spec, record.taken
     cluster.runtime.stop("db1")  # after an interruption Docker may keep restarting it, without data
+    if record.was_protected and (old := docker.find(record.id)).running:
+        with tolerated("the backups may lack the WAL of the adoption's time"):
+            docker.run_script(old, (query("adoption/archive_slot"), {}))
     with progress.step(f"stop {record.container}"):
         docker.stop(record.id)
     with progress.step(
@@ -451,6 +461,8 @@ def _undo_after_failure(cluster: Cluster, progress: Progress, error: HaopError) 
     try:
         with defer_signals():
             undo.execute(cluster, record, progress)
+            if not record.was_protected:
+                undo.set_folder_aside(cluster.project)
     except HaopError as second:
         both = _Undone(
             f"{error.message}; then the return failed: {second.message}", hint=Hint("haop adopt --undo", "adopt")

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
 from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRecord, Dump, Mount
@@ -116,6 +116,7 @@ class OldServer:
     rules: tuple[str, ...]
     hba_weak_auth: bool  # pg_hba.conf admits remote clients with trust, password or md5
     hba_restricts: bool = False  # pg_hba.conf limits remote clients by role, database or TLS
+    protecting: int = 0  # the receivers of `haop protect`
     hba_file: str = ""
     hba_trust_lines: tuple[tuple[int, str], ...] = ()  # pg_hba.conf lines that trust remote clients: number, text
     sources: tuple[str, ...] = ()  # the addresses that pg_hba.conf admits
@@ -154,6 +155,24 @@ class OldServer:
     def names(self) -> tuple[str, ...]:
         """The database names."""
         return tuple(database.name for database in self.databases)
+
+
+@dataclass(frozen=True, slots=True)
+class Additions:
+    """The roles and settings that `haop protect` has added to a server."""
+
+    roles: tuple[str, ...]
+    settings: tuple[str, ...]
+
+    def removed_from(self, server: OldServer) -> OldServer:
+        """Return the facts about the server with only the user's own roles, settings and receivers."""
+        return replace(
+            server,
+            roles=tuple(role for role in server.roles if role.name not in self.roles),
+            settings={name: value for name, value in server.settings.items() if name not in self.settings},
+            receivers=server.receivers - server.protecting,
+            protecting=0,
+        )
 
 
 def _command_line_settings(command_line: str) -> dict[str, str]:
@@ -198,6 +217,7 @@ class AdoptionPlan:
     dump: Dump | None = None
     start: str | None = None  # the command of its `OverridePlacement`
     protection: Protection = field(default_factory=Protection)
+    was_protected: bool = False
 
     @property
     def undo(self) -> tuple[str, ...]:
@@ -233,6 +253,7 @@ class AdoptionPlan:
             postgres=self.spec.postgres,
             image=old.image_name,
             restart_policy=old.restart,
+            was_protected=self.was_protected,
         )
 
 

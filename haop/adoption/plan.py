@@ -14,7 +14,7 @@ from typing import Any
 
 from haop.adoption import dump, override_placement, override_setup, problems, renamed, rules
 from haop.adoption.container import connect_client
-from haop.adoption.facts import AdoptionPlan, OldContainer, OldServer, Remark
+from haop.adoption.facts import Additions, AdoptionPlan, OldContainer, OldServer, Remark
 from haop.adoption.unfinished import outdated_folder
 from haop.application import adoption_record, compose_project, database_image, gitignore, logins, start_command
 from haop.application.adoption_record import AdoptionRecord, Dump
@@ -49,6 +49,8 @@ class AdoptOptions:
     passwords: tuple[str, ...] = field(default=(), repr=False)  # of --passfile
     stop_with_stack: bool | None = None
     ask_to_stop_with_stack: Callable[[], bool] = lambda: False
+    folder: Path | None = None  # of `haop protect`, also once its adoption has begun
+    additions: Additions | None = None  # only while the container is protected
 
 
 def plan(
@@ -61,14 +63,14 @@ def plan(
     Raises:
         Refused: the container cannot be adopted; the message lists every reason.
     """
-    if not directory and (existing := _existing_in_place_record(reference, base)):
+    if not (directory or options.additions) and (existing := _existing_in_place_record(reference, base)):
         return _resumed(*existing, options)
     with connect_client() as docker:
         docker.require_capable()
         old = docker.find(reference, base)
         is_here = old.project is not None and Path(old.project.folder).resolve() == base.resolve()
         in_place = is_here and reference == old.service and not directory
-        if not directory:
+        if in_place or not (directory or options.folder):
             _require_local_files(old)
         if reference == old.service != old.name and not (is_here or directory) and compose_project.default_file(base):
             raise Refused(
@@ -79,8 +81,8 @@ def plan(
             )
         old = _with_files(old, options.files, in_place=in_place)
         name = options.name or (name_from(directory.resolve()) if directory else default_name(old))
-        folder = (base / (directory or name)).resolve()
-        if (folder / CONFIG).exists():
+        folder = options.folder or (base / (directory or name)).resolve()
+        if (folder / CONFIG).exists() and not options.additions:
             return _resumed(folder, _existing_record(folder, old), options)
         _refuse(old, problems.container_problems(old))
         if not old.needs_dump and (options.image or options.postgres not in {None, int(old.version)}):
@@ -90,6 +92,7 @@ def plan(
             old, server = docker.with_exact_image(old), docker.query_server(old)
             server = replace(server, connects_out=bool(old.networks) and docker.connects_out(old, server))
         obstacle = "Podman does not report that a service is asked to stop" if docker.is_podman else None
+    server = options.additions.removed_from(server) if options.additions else server
     obstacle = obstacle if in_place else "only a service that is adopted in the folder of its Compose file can do that"
     if options.stop_with_stack and obstacle:
         raise Refused(f"--stop-with-stack: {obstacle}", hint="leave that option out")
@@ -131,7 +134,8 @@ def plan(
     adoption = rules.build_plan(old, server, choices, database, known)
     if in_place:
         adoption = _with_override(adoption, server, config, folder, options)
-    _check_project(folder, adoption)
+    if not options.additions:
+        _check_project(folder, adoption)
     return folder, _with_rehearsed_dump(adoption, server, known, progress) if old.needs_dump else adoption
 
 

@@ -91,7 +91,9 @@ def _replication_problems(server: OldServer) -> Iterator[Remark]:
         yield Remark(
             code="has-standbys",
             message=f"{server.receivers} standbys or backups are streaming from it",
-            hint="stop them first; haop creates its own standbys",
+            hint="run this command in the folder in which you ran haop protect; if haop's folder is lost: haop join"
+            if server.protecting
+            else "stop them first; haop creates its own standbys",
         )
     if server.slots:
         yield Remark(

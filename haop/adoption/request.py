@@ -1,6 +1,6 @@
 """The dialogue of `haop adopt`: confirms and runs an adoption, a repair or a replacement of the data, and reports."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from shlex import quote
@@ -55,8 +55,14 @@ def folder_in_hints(haop: str) -> Iterator[None]:
         raise
 
 
-def run(root: Path, plan: AdoptionPlan | AdoptionRecord, passwords: Sequence[str], operator: Operator) -> None:
-    """Ask for confirmation, run or resume the adoption, and print its summary.
+def run(
+    root: Path,
+    plan: AdoptionPlan | AdoptionRecord,
+    passwords: Sequence[str],
+    operator: Operator,
+    execute: Callable[..., Assessment] = adopt.execute,
+) -> None:
+    """Ask for confirmation, run or resume the adoption with `execute`, and print its summary.
 
     Raises:
         HaopError: the data are in the cluster, but the application cannot work.
@@ -68,7 +74,7 @@ def run(root: Path, plan: AdoptionPlan | AdoptionRecord, passwords: Sequence[str
     haop = command_prefix(root, plan)
     next_steps = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
     with on_interrupt(operator.remark, lambda: next_steps), folder_in_hints(haop):
-        assessment = adopt.execute(root, plan, operator, passwords)
+        assessment = execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)
     operator.remark("")
     for line in summary.lines(load(root).spec, assessment, haop):

@@ -26,7 +26,7 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
 from haop.postgres.roles import READER
-from haop.project import CONFIG, ENV, applied, guard_hold
+from haop.project import CONFIG, ENV, Project, applied, guard_hold
 from haop.project.audit import audited
 from haop.state.core import pairing
 from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE, TLS_FOLDER
@@ -37,6 +37,8 @@ from haop.system.files import sync_folder
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.upgrade import records
+
+UNDONE_CONFIG, FOLDER_SUFFIX = f"{CONFIG}.undone", ".undone-"
 
 
 def plan(cluster: Cluster, progress: Progress) -> AdoptionRecord:
@@ -144,13 +146,10 @@ def lost_writes(cluster: Cluster, record: AdoptionRecord) -> str | None:
     return f"{since}; {row_counters.written_rows(cluster, '' if record.released else record.dump.counters)}"
 
 
-def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: str | None = None) -> Path:
+def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: str | None = None) -> None:
     """Undo the adoption: give the data volume back to the old container, and start that container.
 
-    The standbys are deleted only after the old server answers.
-
-    Returns:
-        The new name of the project's folder.
+    The standbys are deleted only after the old server answers. `set_folder_aside` completes the undo.
 
     Raises:
         HaopError: a step failed; the same command resumes from there.
@@ -200,10 +199,17 @@ def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: 
                 cluster.runtime.down(volumes=True, report=lambda _: None)
             if record.dump and not record.moved:
                 docker.remove_volume(spec.application.volumes["db1"])
-    # The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
-    shutil.rmtree(cluster.project.stack, ignore_errors=True)
-    (root / "haop.toml").rename(root / "haop.toml.undone")
-    undone = root.rename(root.with_name(f"{root.name}.undone-{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
+
+
+def set_folder_aside(project: Project) -> Path:
+    """Rename the folder of an undone adoption, and return its new path.
+
+    The folder has the user's settings, the passwords of backups and the audit trail; its name must be free again.
+    """
+    root = project.root
+    shutil.rmtree(project.stack, ignore_errors=True)
+    (root / CONFIG).rename(root / UNDONE_CONFIG)
+    undone = root.rename(root.with_name(f"{root.name}{FOLDER_SUFFIX}{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S}"))
     sync_folder(undone)
     sync_folder(undone.parent)
     return undone

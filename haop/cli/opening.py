@@ -23,7 +23,7 @@ _ON_A_FOLLOWER = {
 _WITHOUT_A_CLUSTER = {
     "protect", "up", "down", "status", "render", "logs", "events", "psql", "doctor", "report", "metrics", "notify",
     "backup", "restore", "restore-point", "copy", "acknowledge", "drill restore", "drill list", "drill heal",
-    "drill history", "drill show", "guard status", "guard stop", "guard install", "guard uninstall",
+    "drill history", "drill show", "guard status", "guard stop", "guard install", "guard uninstall", "adopt",
 }  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too

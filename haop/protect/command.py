@@ -1,14 +1,15 @@
 """The steps of `haop protect`, `haop protect --accept-data` and `haop protect --undo`."""
 
+import json
 import shutil
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
-from haop.adoption.facts import OldContainer
+from haop.adoption.facts import Additions, OldContainer
 from haop.application import gitignore
-from haop.backup import post_restore
+from haop.backup import commands, post_restore
 from haop.backup.config import Archive, Offsite
 from haop.backup.layout import SWITCHING
 from haop.backup.service import BackupService, concise_errors
@@ -20,9 +21,13 @@ from haop.model.settings import ARCHIVE
 from haop.operations import down, init, status, up
 from haop.operations.apply import apply
 from haop.operations.init import Protection
-from haop.project import CONFIG, ENV, STACK, Edit, load, locks, migration, rendering, toml_text
+from haop.postgres.connection import query
+from haop.postgres.roles import READER
+from haop.project import CONFIG, ENV, STACK, Edit, Secrets, load, locks, migration, rendering, toml_text
 from haop.project.audit import audited, record
 from haop.protect import setup
+from haop.protect.client import ContainerClient
+from haop.protect.conversion import SUPERUSER_KEY
 from haop.protect.plan import Plan, selector
 from haop.protect.records import Verdict
 from haop.protect.runtime import ContainerRuntime
@@ -60,18 +65,23 @@ def protect(plan: Plan, protection: Protection, progress: Progress) -> tuple[Clu
         return _with_first_backup(plan.root, assessment, progress)
 
 
-def resume(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
-    """Do what `haop up` does, and take a backup if none can be restored. Only haop's own services may restart."""
-    return _with_first_backup(cluster.project.root, up.up(cluster, progress, lambda _plan: True), progress)
+def resume(cluster: Cluster, progress: Progress, *, needs_backup: bool = False) -> tuple[Cluster, status.Assessment]:
+    """Do what `haop up` does, and take a backup if one is needed. Only haop's own services may restart."""
+    return _with_first_backup(
+        cluster.project.root, up.up(cluster, progress, lambda _plan: True), progress, needs_backup=needs_backup
+    )
 
 
 def _with_first_backup(
-    root: Path, assessment: status.Assessment, progress: Progress
+    root: Path, assessment: status.Assessment, progress: Progress, *, needs_backup: bool = False
 ) -> tuple[Cluster, status.Assessment]:
     cluster = Cluster.of(load(root))
     if not cluster.engine.observe().sender(ARCHIVE):  # a finding says why
         return cluster, assessment
-    post_restore.take_first_backup(cluster, progress)
+    if needs_backup:
+        commands.take(cluster, progress, full=True)
+    else:
+        post_restore.take_first_backup(cluster, progress)
     return cluster, status.observe(cluster)
 
 
@@ -80,7 +90,7 @@ def directed_at(cluster: Cluster, found: OldContainer) -> Cluster:
     spec = cluster.project.spec
     if spec.container == selector(found):
         return cluster
-    if (present := _runtime(cluster).server.inspect()) and present["Id"] != found.id:
+    if (present := runtime_of(cluster).server.inspect()) and present["Id"] != found.id:
         raise Refused(
             f"{cluster.project.root} protects {spec.container}", hint="choose a name for a second project: --name"
         )
@@ -95,8 +105,8 @@ def other_data(cluster: Cluster) -> str | None:
     Raises:
         Refused: that is unknown.
     """
-    runtime, archive = _runtime(cluster), BackupService.of(cluster, running=False).archive
-    _require_running(cluster)
+    runtime, archive = runtime_of(cluster), BackupService.of(cluster, running=False).archive
+    require_running(cluster)
     with suppress(OSError):
         if Path(archive.repository, SWITCHING).exists():
             return "an earlier call was interrupted"
@@ -107,7 +117,7 @@ def other_data(cluster: Cluster) -> str | None:
 
 def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Set the existing backups aside in the repository, and begin those of the container's present data."""
-    runtime = _runtime(cluster)
+    runtime = runtime_of(cluster)
     inside = runtime.server.client()
     major = int(inside.sql("SHOW server_version_num")) // 10000
     if major != cluster.project.spec.postgres:
@@ -129,17 +139,18 @@ def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.A
 
 def require_removable(cluster: Cluster) -> None:
     """Refuse while the container is stopped: haop's roles could not be removed."""
-    if _runtime(cluster).server.inspect():
-        _require_running(cluster)
+    if runtime_of(cluster).server.inspect():
+        require_running(cluster)
 
 
 def undo(cluster: Cluster, progress: Progress) -> list[str]:
     """Remove haop's services, what it has added to the server, and the project's files. Return what is left."""
-    runtime, spec, root = _runtime(cluster), cluster.project.spec, cluster.project.root
+    runtime, spec, root = runtime_of(cluster), cluster.project.spec, cluster.project.root
     left = [f"the backups in {BackupService.of(cluster, running=False).archive.repository}"]
     down.down(cluster, progress, volumes=True, report=lambda _: None)
     if runtime.server.inspect():
         with progress.step("remove haop's roles, database, rules and settings"):
+            drop_cluster_roles(runtime.server.client(), cluster.secrets)
             left += setup.remove(runtime.server.client(), cluster.secrets)
     else:
         left.append(f"haop's roles in the data of {spec.container}, which has no container")
@@ -156,15 +167,35 @@ def undo(cluster: Cluster, progress: Progress) -> list[str]:
     return left
 
 
-def _require_running(cluster: Cluster) -> None:
-    runtime, container = _runtime(cluster), cluster.project.spec.container
+def additions(inside: ContainerClient) -> Additions:
+    """Return the roles with a grant on haop's database, and haop's settings."""
+    found = json.loads(inside.sql(query("protect/own")))
+    return Additions(tuple(found["roles"]), tuple(found["settings"]))
+
+
+def cluster_roles(found: Additions, secrets: Secrets) -> set[str]:
+    """Return the roles of a former cluster that a restore has brought back; not a user's role of the same name."""
+    return {*found.roles} & {secrets.values.get(key, "") for key in ("REWIND_USER", SUPERUSER_KEY)}
+
+
+def drop_cluster_roles(inside: ContainerClient, secrets: Secrets) -> None:
+    """Drop the roles of a former cluster, if the server has any, and haop's database, which has their grants."""
+    if names := cluster_roles(additions(inside), secrets):
+        superuser = "postgres" if "postgres" in names else None
+        inside.docker.drop_roles(inside.container, (*names - {"postgres"}, READER), superuser)
+
+
+def require_running(cluster: Cluster) -> None:
+    """Refuse unless the protected container runs."""
+    runtime, container = runtime_of(cluster), cluster.project.spec.container
     if container and not is_running(runtime.server.inspect()):
         raise Refused(
             f"{container} does not run", hint=f"start it: {container.start_command}; then repeat this command"
         )
 
 
-def _runtime(cluster: Cluster) -> ContainerRuntime:
+def runtime_of(cluster: Cluster) -> ContainerRuntime:
+    """Return the runtime of a protected container's project. Refuses the project of a cluster."""
     if not isinstance(cluster.runtime, ContainerRuntime):
         raise Refused(
             f"{cluster.project.root} is a cluster, and not the project of a protected container",

@@ -1,5 +1,6 @@
 """Examines a container for `haop protect`, and plans what is added to it. Changes nothing."""
 
+import os.path
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -36,6 +37,7 @@ class Plan:
     container: OldContainer
     spec: ClusterSpec  # only for the templates of the new project
     facts: ServerFacts
+    roles: tuple[str, str] = ("haop_replicator", "haop_monitor")
 
 
 def find_container(reference: str, base: Path) -> OldContainer:
@@ -71,13 +73,19 @@ def project_folder(found: OldContainer, base: Path, name: str | None) -> Path:
     if base.resolve() in location.protected_projects(base.resolve().parent):
         return base.resolve()
     for folder in location.protected_projects(base.resolve()):
-        if (project := loading.peek(folder)) and project.spec.container == selector(found):
+        if protects(folder, found):
             return folder
     return base.resolve() / default_name(found)
 
 
-def examine(found: OldContainer, root: Path, database: str | None) -> Plan:
-    """Return the plan for a container that is not protected yet.
+def protects(folder: Path, found: OldContainer) -> bool:
+    """Return whether the project in a folder is that of the container."""
+    project = loading.peek(folder)
+    return project is not None and project.spec.container in {selector(found), ContainerSpec(name=found.name)}
+
+
+def examine(found: OldContainer, root: Path, database: str | None, former: ClusterSpec | None = None) -> Plan:
+    """Return the plan for a container that is not protected yet; `former` is its undone cluster.
 
     Raises:
         Refused: it cannot be protected; the hint has what to change.
@@ -92,7 +100,8 @@ def examine(found: OldContainer, root: Path, database: str | None) -> Plan:
                 "adopt",
             ),
         )
-    containers = Containers(root.name, "not made yet")
+    name = former.name if former else root.name
+    containers = Containers(name, "not made yet")
     inside = ContainerClient(containers, found.id)
     server = inside.docker.query_catalogue(found)
     facts = ServerFacts.read(inside)
@@ -100,23 +109,29 @@ def examine(found: OldContainer, root: Path, database: str | None) -> Plan:
         raise Refused(f"{found.name} cannot be protected: {problem}", hint=hint)
     setup.require_possible(facts, found.name)
     _require_route(containers, found, server, facts)
-    if helpers.labelled(containers, f"com.docker.compose.project={root.name}"):
+    if helpers.labelled(containers, f"com.docker.compose.project={name}"):
         raise Refused(
-            f"there already is a Compose project named {root.name}",
+            f"there already is a Compose project named {name}",
             hint="choose another name: --name; if its folder is lost: haop join",
         )
-    name, owner = _application(found, server, database)
-    spec = ClusterSpec(
-        name=root.name,
+    if former and not database and former.database in server.names:
+        database = former.database
+    return Plan(root=root, container=found, spec=spec_of(found, name, server, database), facts=facts)
+
+
+def spec_of(found: OldContainer, name: str, server: OldServer, database: str | None) -> ClusterSpec:
+    """Return the configuration from which the files of a protected container's project are rendered."""
+    database, owner = _application(found, server, database)
+    return ClusterSpec(
+        name=name,
         postgres=server.major,
         runtime=CONTAINER.runtime,
         container=selector(found),
-        database=name,
+        database=database,
         owner=owner,
         nodes=(),
         parameters={},
     )
-    return Plan(root=root, container=found, spec=spec, facts=facts)
 
 
 def _problems(found: OldContainer, server: OldServer, facts: ServerFacts) -> Iterator[tuple[str, str]]:
@@ -155,6 +170,11 @@ def _application(found: OldContainer, server: OldServer, requested: str | None) 
         database = min(usable, key=lambda each: each.name == "postgres")
     owner = server.role(database.owner)
     return database.name, database.owner if owner and owner.login and SQL_NAME.fullmatch(owner.name) else found.login
+
+
+def is_repository(repository: str | None, base: Path, backup: str | None) -> bool:
+    """Return whether the option --backup is left out, or names this repository."""
+    return backup is None or os.path.realpath(base / os.path.expanduser(backup)) == os.path.realpath(repository or "")  # noqa: PTH111 - it never raises
 
 
 def require_own_backups(plan: Plan, repository: str) -> None:

@@ -41,9 +41,25 @@ fill() {  # the server's user; "yes" if the present configuration files may stay
             if [ -e "$name" ]; then rm -rf "${new:?}/$name" && cp -a "./$name" "$new/"; fi
         done
     fi
+    admit_clients "$new/pg_hba.conf"
     chown -hR "$(stat -c %u:%g PG_VERSION 2>/dev/null || echo "$1")" "$WORK"
     flush .
 }
+
+# In a former cluster, an upgrade or a dump has made a data directory whose own files admit no client; see move_back.sh.
+admit_clients() {  # pg_hba.conf
+    if ! rejects_all "$1"; then return; fi
+    echo "listen_addresses = '*'" >>"$new/postgresql.conf"
+    for name in "$1" "$new/pg_ident.conf"; do
+        if [ -s "$name.adopted" ]; then mv "$name.adopted" "$name"; fi
+    done
+    if rejects_all "$1"; then
+        printf '%s\n' 'local all all trust' 'host all all 127.0.0.1/32 trust' 'host all all ::1/128 trust' \
+            'local replication all trust' 'host all all all scram-sha-256' >"$1"
+    fi
+}
+
+rejects_all() { grep -qs '^local.*reject$' "$1" && ! grep -Eqv '^#|^$|reject$' "$1"; }  # pg_hba.conf
 
 # A running server goes on, but none starts after this. Prints "blocked", unless the swap is over or its volume is gone.
 block() {

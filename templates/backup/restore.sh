@@ -188,6 +188,11 @@ replay() {
     libraries=$(named_libraries)
     sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[.]/d; /^include/d' \
         "$folder/postgresql.auto.conf" >"$private/auto.conf"
+    if ! grep -q '^LABEL: .* unmanaged$' "$folder/backup_label"; then
+        if [ "$unmanaged" ]; then sed -i '/^synchronized_standby_slots/d' "$private/auto.conf"; fi  # of a former cluster
+    elif [ -z "$unmanaged" ] && [ "$purpose" != separate ]; then  # the adoption has moved the container's settings to haop.toml
+        : >"$private/auto.conf"
+    fi
     rm -f "$folder/standby.signal" "$folder/postgresql.auto.conf"
     touch "$folder/recovery.signal"
     echo 'local all all trust' >"$private/hba"  # only the server's user can enter this folder

@@ -35,7 +35,7 @@ def writing(client, occasion, acknowledged, pause=0.05):
         ]
         try:
             _await_more(writers, f"writes before the {occasion}")
-            yield
+            yield writers
             _await_more(writers, f"writes after the {occasion}")
         finally:
             stop.set()

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from haop.model.config.container import NODE
 from tests.applications.clients import FAILURES, Miniflux
 from tests.journeys.machine import Machine
 from tests.monitoring.receiver import Receiver
@@ -96,7 +97,7 @@ class Check:
                 f"haop status disagrees: exit code {done.returncode} with {sorted(findings)}, "
                 f"not {expected.status} with {sorted(expected.findings)}\n{status.get('findings', '')}{done.stderr}"
             )
-        if expected.status != _NO_PROJECT and status["primary"] != (reached := self.sql("SHOW cluster_name")):
+        if expected.status != _NO_PROJECT and status["primary"] != (reached := self.sql("SHOW cluster_name") or NODE):
             raise Broken(f"haop status disagrees: its primary is {status['primary']}, but db leads to {reached}")
 
     def _eventually(self, promise: Callable[..., None], *arguments: object) -> None:

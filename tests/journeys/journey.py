@@ -9,7 +9,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.applications.clients import Miniflux
 from tests.applications.installation import installed, up
-from tests.applications.writers import writing
+from tests.applications.writers import Writes, writing
 from tests.journeys.check import Check, Expected
 from tests.journeys.machine import Machine
 from tests.monitoring.receiver import Receiver
@@ -25,12 +25,12 @@ class Journey:
         self.first_port = support.free_ports(5)  # parallel tests would choose the same default ports
 
     @contextmanager
-    def step(self, name: str, then: Expected) -> Iterator[None]:
+    def step(self, name: str, then: Expected) -> Iterator[list[Writes]]:
         """Users write through the application before, during and after the block. Then comes the check."""
         begun = time.monotonic()
         self.check.receiver.messages.clear()
-        with writing(self.check.client, name, self.check.acknowledged):
-            yield
+        with writing(self.check.client, name, self.check.acknowledged) as writers:
+            yield writers
         done = time.monotonic()
         self.check(then)
         print(f"{name}: {done - begun:.0f} s, and {time.monotonic() - done:.0f} s for the check")

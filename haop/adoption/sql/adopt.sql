@@ -32,6 +32,8 @@ SELECT json_build_object(
         WHERE slot_type = 'physical'),
     'receivers', (SELECT count(*) FROM pg_stat_replication JOIN pg_stat_activity USING (pid)
         WHERE datid IS NULL),  -- logical consumers have a database
+    'protecting', (SELECT count(*) FROM pg_stat_replication
+        WHERE usesysid IN (SELECT member FROM pg_auth_members WHERE roleid = to_regrole('haop_roles'))),
     'settings', (SELECT coalesce(json_object_agg(name, CASE
             WHEN pending_restart OR current_setting(name) = '(disabled)' THEN coalesce((
                 SELECT setting FROM pg_file_settings AS f
@@ -56,6 +58,7 @@ SELECT json_build_object(
             ORDER BY line_number), '[]')
         FROM pg_hba_file_rules
         WHERE error IS NULL AND type <> 'local' AND address IS DISTINCT FROM '127.0.0.1' AND address IS DISTINCT FROM '::1'
+            AND user_name <> '{+haop_roles}'  -- of `haop protect`
             AND NOT (type = 'host' AND database = '{all}' AND user_name = '{all}' AND address = 'all'
                 AND auth_method = 'scram-sha-256')),
     'hba_restricts', (SELECT coalesce(bool_or(auth_method NOT IN ('trust', 'password', 'md5', 'scram-sha-256')), false)
@@ -63,7 +66,7 @@ SELECT json_build_object(
                 WHERE (wide.type, wide.database, wide.user_name) = ('host', '{all}', '{all}') AND (wide.address = 'all'
                     OR (wide.address, wide.netmask) IS NOT DISTINCT FROM (rule.address, rule.netmask)))), true)
         FROM pg_hba_file_rules AS rule
-        WHERE type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
+        WHERE user_name <> '{+haop_roles}' AND type <> 'local' AND address NOT IN ('127.0.0.1', '::1', 'localhost', 'samehost')),
     'hba_file', current_setting('hba_file'),
     'hba_trust_lines', (SELECT coalesce(json_agg(json_build_array(line_number, concat_ws(' ',
             type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method))

@@ -2,7 +2,9 @@
 
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,14 +12,16 @@ import typer
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption
 from haop.cli.dialogue import Terminal
-from haop.cli.opening import open_cluster
+from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
 from haop.errors import Refused
 from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
+    from haop.adoption.facts import AdoptionPlan
     from haop.adoption.late_options import LateOptions
+    from haop.adoption.plan import AdoptOptions
     from haop.adoption.repair import RepairPlan
     from haop.application.adoption_record import AdoptionRecord
 
@@ -83,6 +87,8 @@ def adopt(
     and exits with code 2. On a terminal, and without --yes, it also asks for a folder for backups, for an address for
     alerts, and whether the nodes shall stop with your stack.
 
+    After haop protect, the cluster keeps that folder, its backups and its alerts.
+
     Compose reads no override file with -f. If you give that option, or a script of the folder has it, haop appends its
     lines to a file that is read. For a service that is adopted, the command restores haop's lines and folder.
 
@@ -118,10 +124,11 @@ def adopt(
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.adoption import lost_folder, repair, request
     from haop.adoption import plan as planning
-    from haop.adoption.facts import AdoptionPlan
+    from haop.adoption.adopt import execute
     from haop.adoption.late_options import LateOptions
     from haop.application.adoption_record import AdoptionRecord
     from haop.cli.output import adopt as results
+    from haop.protect import ladder
 
     base, files = planning.resolve_compose_files(container, folder(ctx), file or ())
     become_owner((base / (directory or "")).resolve())
@@ -144,24 +151,52 @@ def adopt(
         stop_with_stack=stop_with_stack,
         ask_to_stop_with_stack=lambda: may_ask and _ask_to_stop_with_stack(),
     )
-    root, plan = planning.plan(container, base, directory, options, Terminal())
+    root, plan = _plan(ctx, container, base, directory, options, late)
     is_done = request.is_complete(plan)
     if isinstance(plan, AdoptionRecord) and plan.override and is_done:
         _repair(repair.plan(root, plan, files), late, dry_run=dry_run, yes=yes, as_json=as_json)
         return
-    if isinstance(plan, AdoptionPlan):
+    if isinstance(plan, AdoptionRecord):
+        _warn_of_late_options(late, root, plan)
+    elif not plan.was_protected:
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
         plan = planning.with_protection(plan, protection)
-    else:
-        _warn_of_late_options(late, root, plan)
     named_alone, haop = None if directory else container, request.command_prefix(root, plan)
     if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(results.planned(plan, named_alone, haop), as_json)
     else:
         show(results.short_plan(plan, named_alone, haop, request.short_path(root)), as_json)
     if not (dry_run or is_done):
-        request.run(root, plan, passwords, Terminal(yes))
+        request.run(root, plan, passwords, Terminal(yes), ladder.execute if plan.was_protected else execute)
     show(results.adopted(root, plan, done=is_done or not dry_run), as_json)
+
+
+def _plan(
+    ctx: typer.Context, container: str, base: Path, directory: Path | None, options: "AdoptOptions", late: "LateOptions"
+) -> tuple[Path, "AdoptionPlan | AdoptionRecord"]:
+    """Plan the adoption; that of a protected container goes on with its folder, name and backups."""
+    from haop.adoption import plan as planning
+    from haop.adoption.facts import AdoptionPlan
+    from haop.project import location
+    from haop.protect import ladder
+
+    if root := ladder.find_folder(container, base, directory):
+        if directory and (base / directory).resolve() != root:
+            raise Refused(f"{container} has the folder {root}, with its backups", hint="name that folder, or none")
+        base, options = root.parent if root == base.resolve() else base, replace(options, folder=root)
+    if not root or root not in location.protected_projects(root.parent):
+        return planning.plan(container, base, directory, options, Terminal())
+    ctx.find_root().obj = root
+    cluster = open_cluster(ctx, reads=Reads.FOLDER)
+    name, protection = cluster.project.spec.name, ladder.protection_of(cluster.project.spec)
+    if late.name not in {None, name} or late.backup not in {None, Path(protection.backup or "").resolve()}:
+        message = f"{container} is protected as {name}, with backups in {protection.backup}; the cluster keeps both"
+        raise Refused(message, hint="leave out --name and --backup")
+    database = options.database or cluster.project.spec.database
+    options = replace(options, name=name, database=database, additions=ladder.examine(cluster))
+    _, plan = planning.plan(container, base, directory, options, Terminal())
+    assert isinstance(plan, AdoptionPlan)
+    return root, planning.with_protection(replace(plan, was_protected=True), protection)
 
 
 def _repair(plan: "RepairPlan", late: "LateOptions", *, dry_run: bool, yes: bool, as_json: bool) -> None:
@@ -220,6 +255,7 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
     from haop.adoption import request, undo
     from haop.cli.output import adopt as results
     from haop.operations import switchover
+    from haop.protect import ladder
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
     root, name = cluster.project.root, cluster.project.spec.name
@@ -238,10 +274,17 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
         losing = ", and lose these writes" if lost else ""
         terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
         with request.folder_in_hints(haop):
-            root = undo.execute(cluster, record, terminal, lost)
+            undo.execute(cluster, record, terminal, lost)
+        if record.was_protected:
+            ladder.remove_additions(cluster, record)
+        root = undo.set_folder_aside(cluster.project)
         terminal.remark(f"{record.container} runs alone again; the cluster's files are in {root}")
     files = undo.password_files(root, cluster.project.spec)
-    show(results.undone(root, record, lost, kept, files, done=not dry_run), as_json)
+    protect = None
+    if "backup" in cluster.project.spec.sidecars and not record.returns_old_data:
+        where = "" if Path.cwd() == root.parent else f" -C {quote(str(root.parent))}"
+        protect = f"haop{where} protect {record.override.service if record.override else record.container}"
+    show(results.undone(root, record, lost, kept, files, done=not dry_run, protect=protect), as_json)
 
 
 def _replace_data(

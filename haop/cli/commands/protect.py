@@ -16,6 +16,7 @@ from haop.model.hint import Hint
 
 if TYPE_CHECKING:
     from haop.cluster import Cluster
+    from haop.protect.ladder import Undone
     from haop.protect.plan import Plan
 
 _EXAMPLE = "for example: haop protect db --backup /mnt/backups/shop"
@@ -49,7 +50,8 @@ def protect(
     the plan and asks first; on a terminal it also asks for an address for alerts. It ends with the first backup. If it
     is interrupted, run the same command again.
 
-    For automatic failover, run haop adopt later: the same backups go on.
+    For automatic failover, run haop adopt later: the same backups go on. After haop adopt --undo, this
+    command goes on with the cluster's backups and alerts, and needs no --backup.
 
     \b
     Exit codes: 0 protected, 1 failed partway, 2 refused, 3 the status has warnings, 4 the database does not answer.
@@ -64,7 +66,7 @@ def protect(
     """
     from haop.cli.output import protect as results
     from haop.project import location
-    from haop.protect import command, plan
+    from haop.protect import command, ladder, plan
 
     if (undo or accept_data) and ((undo and accept_data) or {backup, name, database} != {None}):
         raise Refused(
@@ -83,7 +85,11 @@ def protect(
                     hint="change to the folder in which you protected it",
                 )
             become_owner(base.resolve())
-            _begin(plan.examine(found, root, database), base, backup, Terminal(yes), dry_run=dry_run, as_json=as_json)
+            terminal, undone = Terminal(yes), ladder.find_undone(found, base, name)
+            if undone and plan.is_repository(ladder.protection_of(undone.project.spec).backup, base, backup):
+                _go_on(undone, *ladder.plan_return(undone, found, database), terminal, dry_run=dry_run, as_json=as_json)
+            else:
+                _begin(plan.examine(found, root, database), base, backup, terminal, dry_run=dry_run, as_json=as_json)
             return
         ctx.find_root().obj = root
     cluster = open_cluster(ctx, changing="protect", reads=Reads.APPLIED if undo else Reads.FOLDER)
@@ -128,14 +134,26 @@ def _begin(
         show(results.protected(*done), as_json)
 
 
-def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, database: str | None) -> None:
-    import os.path
+def _go_on(
+    undone: "Undone", planned: "Plan", files: dict[str, str], terminal: Terminal, *, dry_run: bool, as_json: bool
+) -> None:
+    from haop.cli.output import protect as results
+    from haop.protect import ladder
 
+    show(results.sentence(f"the backups and alerts of {undone.project.root.name} go on", is_last=False), as_json)
+    show(results.plan(planned, ladder.protection_of(undone.project.spec), is_last=dry_run), as_json)
+    if not dry_run:
+        terminal.confirm(f"Protect {planned.container.name}?")
+        show(results.protected(*ladder.go_on(undone, files, terminal)), as_json)
+
+
+def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, database: str | None) -> None:
     from haop.backup.service import BackupService
+    from haop.protect.plan import is_repository
 
     repository = BackupService.of(cluster, running=False).archive.repository
     hint = Hint(f"to change that, edit {cluster.project.root}/haop.toml; then: haop up", "up")
-    if backup is not None and os.path.realpath(base / os.path.expanduser(backup)) != os.path.realpath(repository):  # noqa: PTH111 - it never raises
+    if not is_repository(repository, base, backup):
         raise Refused(f"the backups of this container are in {repository}", hint=hint)
     if database not in {None, cluster.project.spec.database}:
         raise Refused(f"this container is protected with the database {cluster.project.spec.database}", hint=hint)

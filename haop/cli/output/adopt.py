@@ -131,7 +131,14 @@ def undo_plan(project: Project, record: AdoptionRecord, lost: str | None) -> Res
 
 
 def undone(
-    root: Path, record: AdoptionRecord, lost: str | None, kept: str | None, password_files: list[Path], *, done: bool
+    root: Path,
+    record: AdoptionRecord,
+    lost: str | None,
+    kept: str | None,
+    password_files: list[Path],
+    *,
+    done: bool,
+    protect: str | None = None,
 ) -> Result:
     facts = {"container": record.container, "folder": str(root), "done": done, "lost": lost}
     left = {"kept": kept, "password_files": [str(path) for path in password_files]}
@@ -139,7 +146,9 @@ def undone(
     lines += [f"  {path}" for path in password_files]
     if kept:
         lines.append(f"{kept}; the single container does not need them")
-    return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left})
+    if protect:
+        lines.append(f"backups and alerts end with the cluster; to go on with the same ones: {protect}")
+    return Result(lines, document={"schema": "haop.adopt.undo/1", **facts, **left, "protect": protect})
 
 
 def _short_steps(plan: AdoptionPlan) -> Iterator[str]:
@@ -164,7 +173,10 @@ def _changes(plan: AdoptionPlan, folder: str) -> Iterator[str]:
     if not plan.override:
         port = plan.spec.nodes[0].port
         yield f"applications need a new address: db:5432 in network {plan.spec.name}; db1 is on 127.0.0.1:{port} only"
-    yield f"settings and passwords go into the new folder {folder}"
+    if plan.was_protected:
+        yield f"the folder {folder} stays, and the same backups go on"
+    else:
+        yield f"settings and passwords go into the new folder {folder}"
     if plan.override and not plan.override.copy:
         yield "if you start your stack with -f, give haop adopt the same -f"
 

@@ -7,12 +7,12 @@ from haop.agent.maintenance import DATABASE
 from haop.backup.config import Offsite
 from haop.cli.output import Result, status
 from haop.cluster import Cluster
+from haop.model.authentication import ADMIN
 from haop.operations.init import Protection
 from haop.operations.status import Assessment
 from haop.protect import setup
 from haop.protect.plan import Plan
 
-_ROLES = ("haop_admin", "haop_replicator", "haop_monitor", setup.GROUP)
 _PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop", "summarize_wal": "for incremental backups"}
 
 
@@ -23,7 +23,7 @@ def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
         "postgres": planned.spec.postgres,
         "folder": str(planned.root),
         "repository": protection.backup,
-        "roles": _ROLES,
+        "roles": (ADMIN, *planned.roles, setup.GROUP),
         "database": DATABASE,
         "hba_file": planned.facts.value("hba_file"),
         "hba_lines": setup.RULES,
@@ -36,7 +36,7 @@ def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
     facts = planned.facts
     yield f"plan: protect {planned.container.name} (PostgreSQL {planned.spec.postgres}), with no restart"
     yield "in the database, haop adds:"
-    yield f"  roles     {_ROLES[0]} (a superuser), {', '.join(_ROLES[1:])}"
+    yield f"  roles     {ADMIN} (a superuser), {', '.join(planned.roles)}, {setup.GROUP}"
     yield f"  database  {DATABASE}"
     yield from (f"  setting   {name} = {value} ({_PURPOSES[name]})" for name, value in facts.missing_settings.items())
     if facts.can_add_rules:

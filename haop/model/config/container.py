@@ -13,7 +13,7 @@ IMAGE_PREFIX = "haop-protected-"
 
 _NAME = re.compile(r"[a-zA-Z0-9_.-]+")
 # The tables, or their keys, that only mean something for nodes that haop runs.
-_OF_CLUSTERS = (
+OF_CLUSTERS = (
     "nodes", "databases", "roles", "postgres", "compose", "endpoint", "pooler", "redis", "web", "follow",
     "cluster.engine", "cluster.durability", "cluster.sync_strict", "database.extensions", "database.require_tls",
     "backup.zero_loss", "monitoring.exporter",
@@ -59,7 +59,7 @@ def image_name(cluster: str, postgres: int) -> str:
 
 def refuse_cluster_keys(document: Mapping[str, Any]) -> None:
     """Raise `SpecError` if the `haop.toml` of a protected container asks for something that needs a cluster."""
-    for path in _OF_CLUSTERS:
+    for path in OF_CLUSTERS:
         table, _, key = path.partition(".")
         if table in document and (not key or (isinstance(document[table], dict) and document[table].get(key))):
             raise SpecError(path, "that needs a cluster; remove it, or first run: haop adopt")

@@ -1,0 +1,49 @@
+"""Converts `haop.toml` and `.env` between a protected container and a cluster, with the user's edits."""
+
+from collections.abc import Collection, Mapping
+
+from haop.application.adoption_record import AdoptionRecord
+from haop.model.authentication import ADMIN_KEY
+from haop.model.config.container import OF_CLUSTERS, TABLE
+from haop.model.config.spec import ClusterSpec
+from haop.operations.init import check_config
+from haop.project import CONFIG, ENV, Project, env_file, rendering, toml_text
+from haop.project.names import ID_KEY
+
+# In `.env`: the superuser that an adoption has created. A restore of the cluster's time brings that role back.
+SUPERUSER_KEY = "CLUSTER_SUPERUSER"
+_PASSWORDS = ("POSTGRES_PASSWORD", "DATABASE_PASSWORD")
+_OF_THE_SERVER = (TABLE, "database", "cluster.runtime")
+
+
+def for_cluster(protected: Project, new: Mapping[str, str]) -> dict[str, str]:
+    """Return the files of a new cluster, with the settings and passwords of the protected container's project."""
+    env = env_file.with_values(protected.text(ENV), {SUPERUSER_KEY: None})
+    present = env_file.values(env).keys() - {*_PASSWORDS, "REWIND_USER"}
+    env = env_file.with_values_of(env, new[ENV], [key for key in env_file.values(new[ENV]) if key not in present])
+    return {**new, CONFIG: _config(protected, new[CONFIG], _OF_THE_SERVER), ENV: env}
+
+
+def for_container(cluster: Project, record: AdoptionRecord, spec: ClusterSpec) -> dict[str, str]:
+    """Return the files of a protected container's project, with those of the cluster's settings that apply to it."""
+    new, env = rendering.project_files(spec), cluster.text(ENV)
+    chosen_by_haop = {account.password_key for account in record.accounts}  # the user may have no other copy
+    created = next((account.name for account in record.accounts if account.made), None)
+    env = env_file.with_values(env, {**dict.fromkeys({*_PASSWORDS} - chosen_by_haop), SUPERUSER_KEY: created})
+    # This machine remembers the cluster's ID as undone, and refuses an old copy of its folder.
+    env = env_file.with_values_of(env, new[ENV], [ID_KEY, *({ADMIN_KEY} - env_file.values(env).keys())])
+    return {**new, CONFIG: _config(cluster, new[CONFIG], (*_OF_THE_SERVER, *OF_CLUSTERS, "guard.enabled")), ENV: env}
+
+
+def _config(old: Project, new: str, left_out: Collection[str]) -> str:
+    """Return the new `haop.toml` with the keys of the old one, and with the user's own comments at its end."""
+    of_haop = new + rendering.project_files(old.spec)[CONFIG]
+    for table, keys in toml_text.parse(old.config).items():
+        if table not in left_out:
+            kept = {key: value for key, value in keys.items() if f"{table}.{key}" not in left_out}
+            new = toml_text.with_table(new, table, kept)
+    for line in map(str.strip, old.config.splitlines()):
+        if "#" in line and line.rpartition("#")[2] not in of_haop:
+            new += f"{line}\n" if line.startswith("#") else f"# {line}\n"
+    check_config(new)
+    return new
