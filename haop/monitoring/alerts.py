@@ -93,6 +93,7 @@ FILES_DELETED = Alert(
     "HaopFilesDeleted", "warning", _MINUTE, "Most files of a volume or folder are gone on the first machine"
 )
 COMMITS_LOST = Alert("HaopCommitsLost", "critical", 0, "Acknowledged commits may be lost")
+OTHER_DATA = Alert("HaopOtherData", "critical", 0, "The container has other data than its backups")
 NOT_STREAMING = Alert(
     "HaopStandbyNotStreaming", "warning", _MINUTE, "{{ $labels.node }} does not receive what the primary writes"
 )
@@ -120,7 +121,7 @@ ALERTS = (
     NO_PRIMARY,
     Alert("HaopTwoPrimaries", "critical", 0, "More than one node accepts writes"),
     COMMITS_LOST,
-    Alert("HaopOtherData", "critical", 0, "The container has other data than its backups"),
+    OTHER_DATA,
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),
     FAILOVER,

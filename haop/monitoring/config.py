@@ -80,6 +80,7 @@ class Notify(Sidecar):
                 "HAOP_LISTEN": "0.0.0.0" if context.own_network else "127.0.0.1",  # noqa: S104 - in its container
                 "HAOP_PORT": str(port),
                 "HAOP_NODES": " ".join(nodes) if self.exporter else "",
+                **({} if context.manages_nodes else {"HAOP_UNMANAGED": "yes"}),
                 **time_scale(),
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in self._private_files(context).items()},

@@ -99,6 +99,7 @@ def main() -> None:
         _STATE / Path(NOTIFIER_STATE.name).name,
         since,
         _election(),
+        fails_over="HAOP_UNMANAGED" not in os.environ,
     )
     view, port = _view(notifier.can_alert), int(os.environ["HAOP_PORT"])
     (_TEMPORARY / "addresses").write_text(addresses_digest(urls), encoding="utf-8")

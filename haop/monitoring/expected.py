@@ -1,4 +1,4 @@
-"""The findings that planned work causes in a cluster with a second machine. They send no message while it goes on.
+"""The findings that planned work causes with a second machine, or in a protected container. They send no message.
 
 `haop status` and the metrics show them nevertheless. If the work fails, or takes too long, they raise their alerts.
 """
@@ -10,7 +10,7 @@ from haop import catalogue
 from haop.model.finding import Finding
 from haop.project import Project, guard_hold, planned_work
 from haop.project.planned_work import PROMOTE, STACK_STOPPED
-from haop.state.core import pairing
+from haop.state.core import pairing, replacement
 from haop.state.core.pairing import Stage
 
 _OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
@@ -59,7 +59,15 @@ _HAND_OVER = Expected(outage=True, rebuilding=True)
 
 
 def of_planned_work(project: Project) -> Expected:
-    """Return the kinds of findings that planned work explains at this moment.
+    """Return the kinds of findings that planned work explains at this moment."""
+    if project.spec.deployment.manages_nodes:
+        return _of_two_machines(project)
+    is_replacing = planned_work.running_command(project) == "restore" and replacement.pending(project)
+    return Expected(outage=True, rebuilding=True) if is_replacing else NOTHING
+
+
+def _of_two_machines(project: Project) -> Expected:
+    """Return the kinds of findings that a hand-over, or a restart of a cluster with a follower, explains.
 
     A `haop promote` that has changed no role yet may be waiting at its question.
     """

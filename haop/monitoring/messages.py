@@ -9,7 +9,17 @@ from haop import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed, one_line, shortened
-from haop.monitoring.alerts import COMMITS_LOST, FAILOVER, NO_PRIMARY, NOT_STREAMING, SOURCE_LOST, TEST, Alert, alert_of
+from haop.monitoring.alerts import (
+    COMMITS_LOST,
+    FAILOVER,
+    NO_PRIMARY,
+    NOT_STREAMING,
+    OTHER_DATA,
+    SOURCE_LOST,
+    TEST,
+    Alert,
+    alert_of,
+)
 from haop.monitoring.observation import Observation
 from haop.project import Event
 from haop.project.planned_work import PROMOTE
@@ -138,7 +148,7 @@ def firing(cluster: str, alert: Alert, finding: Finding, seen: Observation, sinc
         "What": finding.message,
         "Why": _cause(seen, since) if alert is NO_PRIMARY else None,
         "Writes": writes_of(seen).text,
-        "Lost": _loss(seen),
+        "Lost": _loss(seen, "nothing that is in the backups" if alert is OTHER_DATA else None),
         "Do": "wait: this is a drill, which repairs its own fault" if drill else _remedy(finding),
         "More": f"haop explain {finding.code}",
     }
@@ -191,6 +201,7 @@ def writes_of(seen: Observation) -> Writes:
         "source-no-primary": "fail: there is no primary",
         "source-stopped": f"fail: the database on {seen.source} is stopped",
         "source-silent": f"unknown: {seen.source} does not answer",
+        "other-data": "go to the other data, and are not backed up",
         "no-primary": "fail: there is no primary",
     }
     if code := next((code for code in verdicts if code in by_code), None):

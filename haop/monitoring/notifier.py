@@ -50,11 +50,13 @@ class Notifier:
         file: Path,
         since: datetime,
         election: "Election | None" = None,
+        *,
+        fails_over: bool = True,
     ) -> None:
         self._recipients = recipients
         self._file = file
         self._election = election
-        self._new_tracker = partial(Tracker, cluster, since)
+        self._new_tracker = partial(Tracker, cluster, since, fails_over=fails_over)
         self._tracker = self._new_tracker()
         self._queues = {each.key: deque[Message](maxlen=_QUEUED) for each in recipients}
         self._queued = {each.key: threading.Event() for each in recipients}

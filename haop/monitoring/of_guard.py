@@ -54,4 +54,4 @@ def _notifier(cluster: Cluster) -> Notifier:
     guard = process.running_guard(cluster.project)  # it may have acted while this process started
     since = datetime.fromisoformat(guard.since) if guard else SYSTEM_CLOCK.now()
     file = NOTIFIER_STATE.path(cluster.project)
-    return Notifier(cluster.project.spec.name, recipients, file, since)
+    return Notifier(cluster.project.spec.name, recipients, file, since, fails_over=fails_over)

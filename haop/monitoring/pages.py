@@ -36,6 +36,7 @@ class Pages:
 
     def collect(self) -> Iterator[Metric]:
         """Yield the metrics for the registry of Prometheus' client."""
+        self._sampler.forget_answers()
         seen = self._sampler.snapshot()
         for metric in metrics.METRICS:
             kind = CounterMetricFamily if metric.is_counter else GaugeMetricFamily

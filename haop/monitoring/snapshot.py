@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import takewhile
@@ -24,7 +24,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, commits_wait, health
 from haop.model.server import Server
-from haop.model.service import DiskFacts, ServiceState, State
+from haop.model.service import DiskFacts, Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.model.text import one_line
 from haop.monitoring import expected, messages, tracker
@@ -41,7 +41,7 @@ from haop.state.core import pairing
 from haop.state.core.pairing import Contact, Stage
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
-_ANSWER_SECONDS = 2.0
+_ANSWER_SECONDS, _LOGIN_SECONDS = 2.0, 15.0
 
 _REFRESH_SECONDS, _STALE_SECONDS = 60.0, 300.0
 _TROUBLED_SECONDS = 15.0  # between refreshes while there is a problem, so that a short one raises no alert
@@ -61,11 +61,10 @@ class _ServerConnection:
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._spec, self._name = cluster.project.spec, name
-        self._runtime = cluster.runtime
         self._login = cluster.accounts.admin
         self._link: BoundedConnection | None = None
 
-    def fetch(self) -> tuple[Server, ServerStats]:
+    def fetch(self, endpoint: Endpoint) -> tuple[Server, ServerStats]:
         """The server's current state and statistics.
 
         Raises:
@@ -73,9 +72,7 @@ class _ServerConnection:
         """
         try:
             if not self._link:
-                self._link = open_session(
-                    self._runtime.endpoint(self._name), self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS
-                )
+                self._link = open_session(endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS)
                 observe.require_node(self._link, self._spec, self._name)
                 self._link.prepare_threshold = 1  # planning is most of the cost of these queries
             server = observe.server_state(self._link)
@@ -86,14 +83,34 @@ class _ServerConnection:
         except Unanswered:
             self.close()
             raise
-        finally:
-            if not self._spec.deployment.manages_nodes:  # the user's stop signal may make the server wait for sessions
-                self.close()
 
     def close(self) -> None:
         if self._link is not None:
             self._link.close()
         self._link = None
+
+    def forget_answer(self) -> None:
+        """Make the next `fetch` query the server, as that of this class always does."""
+
+
+class _BriefConnection(_ServerConnection):
+    """Keeps no session, for which the shutdown of a user's container might wait.
+
+    A login costs the server much more than the queries, so an answer serves for some seconds.
+    """
+
+    _last: tuple[Endpoint, float, tuple[Server, ServerStats]] | None = None
+
+    def fetch(self, endpoint: Endpoint) -> tuple[Server, ServerStats]:
+        last, now = self._last, time.monotonic()
+        if not (last and last[0] == endpoint and now - last[1] < scaled(_LOGIN_SECONDS)):
+            self._last = None
+            with closing(self):
+                last = self._last = endpoint, now, super().fetch(endpoint)
+        return last[2]
+
+    def forget_answer(self) -> None:
+        self._last = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -232,7 +249,8 @@ class Sampler:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._connections = {node.name: _ServerConnection(cluster, node.name) for node in cluster.project.spec.nodes}
+        kind = _ServerConnection if cluster.deployment.manages_nodes else _BriefConnection
+        self._connections = {node.name: kind(cluster, node.name) for node in cluster.project.spec.nodes}
         self._pool = ThreadPoolExecutor(len(self._connections), thread_name_prefix="metrics")
         self._events: dict[str, Event] = {}
         self._newest_event: str | None = None
@@ -280,6 +298,11 @@ class Sampler:
                 is_overdue=is_overdue,
             )
 
+    def forget_answers(self) -> None:
+        """Make the next snapshot query every server. Prometheus computes rates, which an old counter would distort."""
+        for connection in self._connections.values():
+            connection.forget_answer()
+
     def _expected(self) -> Expected:
         found, now = expected.of_planned_work(self._cluster.project), time.monotonic()
         began_at = self._work_began_at or now
@@ -309,9 +332,11 @@ class Sampler:
     def _probe(self, name: str, vitals: dict[str, ServerStats]) -> NodeStatus:
         endpoint = self._cluster.runtime.endpoint(name)
         try:
-            server, vitals[name] = self._connections[name].fetch()
+            server, vitals[name] = self._connections[name].fetch(endpoint)
         except Unanswered as error:
             try:
+                if not endpoint.port:  # libpq has made no attempt, and only the engine knows why
+                    return self._cluster.engine.observe().node(name)
                 service = self._cluster.runtime.state(name)
             except (HaopError, OSError) as problem:  # an outage must be reported without Docker, too
                 service = ServiceState(State.UNKNOWN, remark=str(problem))

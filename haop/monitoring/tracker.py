@@ -19,6 +19,7 @@ from haop.monitoring.alerts import (
     NO_PRIMARY,
     NOT_STREAMING,
     OTHER,
+    OTHER_DATA,
     Alert,
     alert_of,
 )
@@ -34,6 +35,7 @@ _RECOVERY_SECONDS = 10.0  # a problem that returns within this time has not ende
 _SETTLING_SECONDS = 120.0  # the same, while writes fail without an alert of their own
 _FORGOTTEN_SECONDS = 120.0  # a problem that was not sent yet, and is hidden for this long, begins anew
 _RETRY = timedelta(minutes=5)  # the guard repeats a failed failover within this time
+_RESTART_SECONDS = 60  # for an owner who recreates a container, perhaps with initdb; no standby bridges that
 _REPORTED_BY = {"offsite": "backup"}
 
 _Key: TypeAlias = tuple[str, str, str | None]  # of a problem: alert, code, node
@@ -50,10 +52,10 @@ class _Problem:
     first_seen: float = 0.0
     missing_since: float | None = None
 
-    def is_due(self, finding: Finding, clock: float) -> bool:
-        """Return whether to notify the finding: the problem has lasted long enough, or has worsened since."""
+    def is_due(self, finding: Finding, clock: float, seconds: int) -> bool:
+        """Return whether to notify the finding: the problem has lasted so many seconds, or has worsened since."""
         if not self.notified:
-            return clock - self.first_seen >= scaled(self.alert.seconds)
+            return clock - self.first_seen >= scaled(seconds)
         return self.is_new_loss(finding) or _urgency(finding) > _urgency(self.finding)
 
     def is_new_loss(self, finding: Finding) -> bool:
@@ -66,7 +68,8 @@ class _Problem:
 class Tracker:
     """Remembers which events and problems of one cluster were notified. Events before `since` are never notified."""
 
-    def __init__(self, cluster: str, since: datetime) -> None:
+    def __init__(self, cluster: str, since: datetime, *, fails_over: bool = True) -> None:
+        self._fails_over = fails_over
         self._cluster = cluster
         self._since = since
         self._events: dict[str, datetime] = {}
@@ -82,11 +85,14 @@ class Tracker:
 
     def unobserved(self, reason: str, now: datetime, clock: float) -> list[Message]:
         """Return the messages that are due when no observation can be made, which is an alert and resolves no other."""
+        risk = "on one machine there is no automatic failover until then"
+        if not self._fails_over:
+            risk = "until then a restart of the container interrupts its backups"
         finding = Finding(
             code="guard-absent",
             severity=Severity.ERROR,
             message=f"no metrics, so the state of the cluster is unknown: {reason}",
-            hint=Hint("haop up; on one machine there is no automatic failover until then", "up"),
+            hint=Hint(f"haop up; {risk}", "up"),
         )
         seen = Observation(machine=self._last.machine, hosts=self._last.hosts, findings=(finding,))
         return [*self._changes(seen, now, clock)]
@@ -114,7 +120,8 @@ class Tracker:
         for key, (alert, finding) in current.items():
             problem = self._problems.setdefault(key, _Problem(alert, finding, now, first_seen=clock))
             problem.missing_since = None
-            if problem.is_due(finding, clock):
+            seconds = _RESTART_SECONDS if alert is NO_PRIMARY and not self._fails_over else alert.seconds
+            if problem.is_due(finding, clock, seconds):
                 yield self._fire(problem, finding, seen, now)
         for key in [key for key in self._problems if key not in current]:
             if self._problems[key].notified:
@@ -230,6 +237,8 @@ def _is_observable(problem: _Problem, seen: Observation) -> bool:
     if problem.alert is GUARD_ABSENT or (problem.alert is HOST_SILENT and not problem.notified):
         return True
     if problem.alert is NO_PRIMARY:
+        if any(alert_of(finding) is OTHER_DATA for finding in seen.findings):
+            return not problem.notified  # the server answers, but a "solved" would mislead
         return seen.primary is not None or (seen.source is not None and seen.complete)  # a follower never has one
     is_replaced = any(_is_worse(finding, problem.finding) for finding in seen.findings)
     is_hidden = _lacks_etcd_majority(seen) or _needs_unobservable_node(problem, seen)

@@ -42,8 +42,8 @@ OUTAGE = having(
 class Run:
     """A tracker that observes once a second."""
 
-    def __init__(self):
-        self.tracker, self.seconds = Tracker("shop", START), 0
+    def __init__(self, **options):
+        self.tracker, self.seconds = Tracker("shop", START, **options), 0
 
     def messages(self, seen, seconds):
         """None: the cluster cannot be observed."""
@@ -306,3 +306,11 @@ def test_silent_source_is_called_solved_only_if_it_answers_again(after, end):
     run.messages(having(finding("source-silent", message="first is silent"), primary=None, source="first"), 30)
     (message,) = run.messages(after, 30)
     assert (message.title, "nothing to do" in message.body) == (f"shop: {end}: first is silent", end == "solved")
+
+
+def test_restarts_around_other_data_add_no_alert_and_resolve_nothing():
+    run, other = Run(fails_over=False), having(finding("other-data"), primary=None, complete=False)
+    assert run.alerts(OUTAGE, 40) + run.alerts(other, 30) == [("HaopOtherData", "firing")]
+    assert run.alerts(OUTAGE, 40) + run.alerts(other, 600) == []
+    assert run.alerts(OUTAGE, 70) + run.alerts(other, 600) == [("HaopNoPrimary", "firing")]
+    assert run.alerts(HEALTHY, 20) == [("HaopOtherData", "resolved"), ("HaopNoPrimary", "resolved")]
