@@ -38,6 +38,7 @@ _MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has at least one a day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
 _CATCHING_UP = timedelta(hours=6)  # for the first backup and its upload, on a machine that takes the writes again
 _SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
+_WITHOUT_STANDBY = "REINDEX a damaged index, or restore from before the damage (haop backup list)"
 _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 
 
@@ -154,7 +155,12 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
     if promoted_at := planned_work.promotion_within(cluster.project, _CATCHING_UP):
         found = _without_stale_times(found, promoted_at)
     yield from assess(
-        found, SYSTEM_CLOCK.now(), has_primary=status.primary is not None, scheduled=bool(archive.times), service=name
+        found,
+        SYSTEM_CLOCK.now(),
+        has_primary=status.primary is not None,
+        scheduled=bool(archive.times),
+        service=name,
+        has_standby=len(status.nodes) > 1,
     )
 
 
@@ -200,7 +206,13 @@ def _shares_disk(cluster: Cluster, service: str, repository: str) -> bool:
 
 
 def assess(
-    found: "Health", now: datetime, *, has_primary: bool, scheduled: bool, service: str = Archive.name
+    found: "Health",
+    now: datetime,
+    *,
+    has_primary: bool,
+    scheduled: bool,
+    service: str = Archive.name,
+    has_standby: bool = True,
 ) -> Iterator[Finding]:
     """Yield the findings for the status that the backup service reports. Pure."""
     yield from _second_writers(found, now)
@@ -227,7 +239,8 @@ def assess(
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"the last scheduled backup failed: {found.backup_error}",
-            hint="try again: haop backup; after a checksum error, find the damaged node: haop check",
+            hint="try again: haop backup; after a checksum error, "
+            + ("find the damaged node: haop check" if has_standby else _WITHOUT_STANDBY),
         )
     if scheduled and found.newest and now - found.newest > _MAX_BACKUP_AGE:
         yield Finding(
@@ -263,7 +276,8 @@ def assess(
             node=Archive.name,
             message=f"a restore test found damaged data: {error if error.startswith(unsound) else unsound}{held}",
             hint=Hint(
-                "find and repair the damaged node: haop check --contents; then: haop backup --full; haop drill restore",
+                ("find and repair the damaged node: haop check --contents" if has_standby else _WITHOUT_STANDBY)
+                + "; then: haop backup --full; haop drill restore",
                 "drill",
             ),
         )

@@ -118,7 +118,7 @@ class Recovery:
         return not (time and health.current and time <= health.current)
 
     def _has_lost_server(self) -> bool:
-        """Return whether a protected container is gone or has other data, so that no later WAL can arrive."""
+        """Return whether a protected container has lost its data or has others, so that no later WAL can arrive."""
         cluster = self.service.cluster
         found = None if cluster.deployment.manages_nodes else cluster.runtime.state(cluster.project.spec.nodes[0].name)
         return bool(found and (found.other_data or found.state is State.ABSENT))

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from haop.backup import from_backup, restore
 from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
-from haop.model.service import State
 from haop.operations import placement, rejoin, up, up_steps
 from haop.operations.status import Assessment
 from haop.project import differences, locks
@@ -35,8 +34,8 @@ def up_from_backup(
 ) -> tuple[Cluster, Assessment]:
     """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster."""
     spec = cluster.project.spec
-    if spec.container and cluster.runtime.state(spec.nodes[0].name).state is not State.ABSENT:
-        operator.confirm_name(f"This stops {spec.container}, and moves its present data into a volume.", spec.name)
+    if spec.container:
+        operator.confirm_name(f"This stops {spec.container}, and moves any data that it has into a volume.", spec.name)
     cluster = placement.for_up(up_steps.adapt_configuration(cluster, operator), operator)
     recovery, origin = from_backup.restore_first_node(cluster, request, operator)
     report(recovery)

@@ -8,6 +8,8 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import FULL, ClusterStatus, Unreachable, refusal_hint, refusal_message
 
+NO_CONTAINER = "it has no container"
+
 
 def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]:
     """Yield the one reason for which haop sees no primary with the data of the backups, if there is one."""
@@ -32,7 +34,7 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
             code, hint = "connections-full", "close sessions, or raise max_connections"
         yield Finding(code=code, severity=Severity.ERROR, node=node.name, message=refusal_message(node), hint=hint)
     elif isinstance(node, Unreachable):
-        reason = "it has no container" if node.service.state is State.ABSENT else node.reason
+        reason = NO_CONTAINER if _is_removed(node) else node.reason
         message = f"{container} does not answer: {reason}"
         yield Finding(code="no-primary", severity=Severity.ERROR, message=message, hint=_remedy(container, node))
     elif not status.primary:
@@ -40,10 +42,14 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
         yield Finding(code="no-primary", severity=Severity.ERROR, message=f"{container} is a standby", hint=hint)
 
 
+def _is_removed(node: Unreachable) -> bool:
+    return node.service.state is State.ABSENT or node.service.remark == NO_CONTAINER
+
+
 def _remedy(container: ContainerSpec, node: Unreachable) -> str:
     restore = Hint(f"see why: haop logs --node {node.name}; if its data are damaged: haop restore --latest", "restore")
     match node.service.state:
-        case State.ABSENT:
+        case _ if _is_removed(node):
             start = "run it again" if container.name else f"start it: {container.start_command}"
             return f"{start}; if it has another name: haop protect NAME"
         case State.PAUSED:

@@ -74,7 +74,7 @@ class ObservingEngine(Nodes):
         from haop.protect import setup, swap  # noqa: PLC0415 - `haop status` and the guard need neither
 
         if SWAP.exists(self.project):
-            with progress.step("complete the interrupted restore"):
+            with progress.step("end the interrupted restore"):
                 swap.resume(self.runtime)
         names = [name for name in services if not self.spec.sidecars[name].is_guard]  # its feature starts the guard
         if started := [name for name in names if self.runtime.state(name).state is not State.RUNNING]:

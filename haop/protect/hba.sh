@@ -20,8 +20,10 @@ trap 'rm -f "$new"' EXIT
 wanted >"$new"
 chmod "$(stat -c %a "$file")" "$new"
 sync "$new"
-# A file that is mounted, or is another user's, cannot be replaced. It is not emptied first: the disk may be full.
+# A file that is mounted, or is another user's, cannot be replaced. It first grows by empty lines: the disk may be full.
 if [ "$(stat -c %d:%u "$new")" != "$(stat -c %d:%u "$file")" ] || ! mv "$new" "$file" 2>/dev/null; then
+    yes '' | head -c "${#HAOP_RULES}" >>"$file"
+    sync "$file"
     cat "$new" 1<>"$file"
     truncate -s "$(stat -c %s "$new")" "$file"
 fi

@@ -8,6 +8,7 @@ gets only flushed WAL, which a crash does not take from the server.
 from dataclasses import dataclass
 from typing import Self
 
+from haop.postgres.observe import parse_timeline_history
 from haop.protect.records import Verdict
 
 
@@ -20,6 +21,10 @@ class WalEnd:
     start: int = 0  # the segment's position
     offset: int = 0  # of `content` in the segment
     content: bytes = b""
+
+    @property
+    def position(self) -> int:
+        return self.start + self.offset + len(self.content)
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -39,6 +44,7 @@ class ServerWal:
     system: str
     major: int
     timeline: int
+    history: str | None = None  # the file of that timeline
     position: int
     content: str | None  # in hexadecimal, at the place of `WalEnd.content`; None: the server lacks that segment
     started: str
@@ -56,10 +62,17 @@ def judge(end: WalEnd, server: ServerWal, postgres: int, before: Verdict) -> tup
     return Verdict.OWN, ""
 
 
+def _may_follow(history: str, timeline: int, position: int) -> bool:
+    """Return whether a higher timeline was begun by a restore of haop, or after the archive's end at that position."""
+    if "\thaop restore " in history.strip().rpartition("\n")[2]:
+        return True
+    return any(fork.timeline == timeline and fork.at.position >= position for fork in parse_timeline_history(history))
+
+
 def _lacks_wal(end: WalEnd, server: ServerWal, *, was_older: bool) -> bool:
     if server.timeline != (timeline := int(end.segment[:8], 16)):
-        return server.timeline < timeline  # a restore begins a higher one
-    if server.position < end.start + end.offset + len(end.content):
+        return server.timeline < timeline or not _may_follow(server.history or "", timeline, end.position)
+    if server.position < end.position:
         return True
     if server.content is None:  # a gap; the archive keeps all that it has, and takes a new backup
         return was_older

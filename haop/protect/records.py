@@ -1,6 +1,6 @@
 """What haop stores about a protected container."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
@@ -47,7 +47,7 @@ class Swap:
     volume: str  # or a folder of this machine
     path: str  # of the data directory in it
     stamp: str  # names the work folder, and the volume for the old data
-    is_decided: bool = False  # the restored files are in the work folder; before that, an interruption cancels it
+    verifiers: dict[str, str] = field(default_factory=dict, repr=False)  # of the present passwords, by role
 
 
 EXAMINATION = Record(
@@ -61,4 +61,5 @@ SWAP = Record(
     "container-swap.json",
     Swap,
     about="The restore that is replacing the data of a protected container.",
+    secret=True,
 )

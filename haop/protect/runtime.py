@@ -1,5 +1,6 @@
 """Runs haop's own services as a Compose stack, and shows the user's container as the only node."""
 
+import os
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -7,12 +8,13 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.backup.config import Archive
-from haop.docker import helpers, images
+from haop.docker import helpers, images, volumes
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
+from haop.model.container_health import NO_CONTAINER
 from haop.model.service import Endpoint, Service, ServiceState, State
 from haop.project import Project, Secrets
 from haop.protect import client
@@ -63,7 +65,9 @@ class ContainerRuntime(ComposeRuntime):
         if name != NODE:
             return super().state(name)
         if not (found := self.server.inspect()):
-            return ServiceState(State.ABSENT)
+            origin = ORIGIN.read_if_intact(self.stack.project)
+            has_data = origin and origin.volume and volumes.exists(self.stack.containers.client, origin.volume)
+            return ServiceState(State.STOPPED, remark=NO_CONTAINER) if has_data else ServiceState(State.ABSENT)
         if found["State"]["Paused"]:
             return ServiceState(State.PAUSED, image=self._image(found))
         if not is_running(found):
@@ -129,7 +133,8 @@ class ContainerRuntime(ComposeRuntime):
         """Refuse a container that could not start on restored data."""
         container, postgres = self._spec.container, self._spec.postgres
         if not (found := self.server.inspect()):
-            if container and container.service and ORIGIN.read_if_intact(self.stack.project):
+            origin = ORIGIN.read_if_intact(self.stack.project)
+            if container and container.service and origin and all(map(os.path.exists, origin.project["files"])):
                 return  # the restore creates it, and then checks again
             raise Refused(f"{container} does not exist", hint="create it as you always do; then repeat this command")
         if (major := self.major_of(found)) != postgres:

@@ -87,6 +87,8 @@ def _obstacles(facts: ServerFacts) -> Iterator[tuple[str, str]]:
         "max_wal_senders": int(facts.value("max_wal_senders")) < senders and str(max(10, senders)),
         "listen_addresses": not facts.value("listen_addresses") and "'*'",
     }
+    if needs["listen_addresses"]:  # as the temporary server of the image's entrypoint
+        yield "it may still run its init scripts", "if the container is new, only wait for them; otherwise:"
     if lines := [f"{name}={value}" for name, value in needs.items() if value]:
         present = ", ".join(f"{name} is '{facts.value(name)}'" for name, value in needs.items() if value)
         options = " ".join(f"-c {line}" for line in lines)

@@ -2,8 +2,8 @@
 
 import json
 import logging
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
@@ -13,6 +13,7 @@ from haop.docker import helpers, volumes
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
+from haop.model.hint import Hint
 from haop.postgres.connection import query
 from haop.project.audit import record
 from haop.protect import client
@@ -36,61 +37,100 @@ def replace_data(runtime: ContainerRuntime) -> None:
 
     As in a cluster, the present configuration files and passwords stay, unless the container has other data.
     """
+    try:
+        with _cancelled_on_error(runtime):
+            swap = _fill(runtime)
+    finally:
+        helpers.remove_volume(runtime.stack.containers, runtime.staging_volume)
+    _complete(runtime, swap)
+
+
+def resume(runtime: ContainerRuntime) -> None:
+    """Complete an interrupted replacement of the data. Before its first rename it is cancelled instead.
+
+    Until then the application may have gone on writing, for any time.
+    """
+    if not (swap := SWAP.read(runtime.stack.project)):
+        return
+    if not volumes.exists(runtime.stack.containers.client, swap.volume):
+        if swap.volume.startswith("/"):
+            raise Refused(
+                f"the folder {swap.volume} is missing", hint=Hint("mount its disk, or create it; then: haop up", "up")
+            )
+        SWAP.remove(runtime.stack.project)
+    elif _cancel(runtime, swap):
+        _LOG.warning("the interrupted restore is cancelled, and the container has its own data; repeat the restore")
+    else:
+        _complete(runtime, swap)
+
+
+def _fill(runtime: ContainerRuntime) -> Swap:
+    """Move the restored files into the container's volume, beside the data that it may still serve."""
     project, server = runtime.stack.project, runtime.server
     if not server.inspect() and (origin := ORIGIN.read_if_intact(project)):
         compose_project.create(ComposeProject(**origin.project), origin.service)
     runtime.check_image()
     if not (found := server.inspect()) or not (data := client.data_location(found)):
         raise Refused(f"{project.spec.container} does not exist", hint="create it; then repeat this command")
-    if others := [
-        each["Names"][0][1:] for each in volumes.servers(server.containers.client, data[0]) if each["Id"] != found["Id"]
-    ]:
-        raise Refused(f"{others[0]} runs PostgreSQL on {data[0]}, too", hint="stop it; then repeat this command")
-    examined, swap = server.examine(), Swap(volume=data[0], path=data[1], stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
-    SWAP.write(project, swap)
-    try:
-        user = server.client().container.server_user
-        _run(runtime, swap, "fill", user, "" if examined.has_other_data else "yes", other=runtime.staging_volume)
-    except BaseException:
-        with defer_signals():
-            resume(runtime)
-        raise
-    verifiers: Mapping[str, str] = {}
+    examined, inside = server.examine(), server.client()
+    swap = Swap(volume=data[0], path=data[1], stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
     if examined.verdict is Verdict.OWN:
-        with tolerated("the roles get the passwords that they had in the backup"):
-            verifiers = ServerFacts.read(server.client()).verifiers
-    _complete(runtime, replace(swap, is_decided=True), verifiers)
+        with suppress(HaopError):  # `_complete` warns
+            swap = replace(swap, verifiers=dict(ServerFacts.read(inside).verifiers))
+    SWAP.write(project, swap)
+    step = ("fill", inside.container.server_user, "" if examined.has_other_data else "yes")
+    if "linked" in _run(runtime, swap, *step, other=runtime.staging_volume):
+        _LOG.warning(
+            "pg_wal is a link: the restored WAL goes into the data directory, and the old WAL stays where it is"
+        )
+    return swap
 
 
-def resume(runtime: ContainerRuntime) -> None:
-    """Complete an interrupted replacement of the data, or cancel it if the restored files were not yet in place."""
-    if (swap := SWAP.read(runtime.stack.project)) and volumes.exists(runtime.stack.containers.client, swap.volume):
-        if swap.is_decided:
-            _complete(runtime, swap, {})
-        else:
-            _run(runtime, swap, "cancel")
+@contextmanager
+def _cancelled_on_error(runtime: ContainerRuntime) -> Iterator[None]:
+    try:
+        yield
+    except (HaopError, OSError, KeyboardInterrupt):
+        with defer_signals(), tolerated("the restore could not be cancelled"):
+            if swap := SWAP.read(runtime.stack.project):
+                _cancel(runtime, swap)
+        raise
+
+
+def _cancel(runtime: ContainerRuntime, swap: Swap) -> bool:
+    """Give the container its own data back; return False if files have been renamed already."""
+    if "begun" in (answer := _run(runtime, swap, "cancel")):
+        return False
+    if "unblocked" in answer and runtime.server.inspect():
+        _start(runtime, {})
     SWAP.remove(runtime.stack.project)
+    return True
 
 
-def _complete(runtime: ContainerRuntime, swap: Swap, verifiers: Mapping[str, str]) -> None:
-    server = runtime.server
-    with defer_signals():  # the application has no database meanwhile
-        SWAP.write(runtime.stack.project, swap)
+def _complete(runtime: ContainerRuntime, swap: Swap) -> None:
+    with defer_signals(), _cancelled_on_error(runtime):  # the application has no database meanwhile
         if "blocked" in _run(runtime, swap, "block"):
-            _stop(runtime)
+            _stop(runtime, swap)
             _run(runtime, swap, "swap")
-        if server.inspect():
-            _start(runtime, verifiers)
+        if runtime.server.inspect():
+            _start(runtime, swap.verifiers)
+    if not swap.verifiers:
+        _LOG.warning("the roles have the passwords of the restored moment; set a later one again with ALTER ROLE")
     _keep_old_data(runtime, swap)
     SWAP.remove(runtime.stack.project)
 
 
-def _stop(runtime: ContainerRuntime) -> None:
+def _stop(runtime: ContainerRuntime, swap: Swap) -> None:
     """Stop the container with PostgreSQL's fast shutdown, whatever its stop signal; its restart policy stays."""
-    server = runtime.server
-    if (found := server.inspect()) and found["State"]["Paused"]:
-        server.containers.unpause(NODE)
+    server, found = runtime.server, runtime.server.inspect()
+    for other in volumes.servers(server.containers.client, swap.volume):
+        if not found or other["Id"] != found["Id"]:
+            raise Refused(
+                f"{other['Names'][0][1:]} runs PostgreSQL on {swap.volume}", hint="stop it; then repeat this command"
+            )
     if found:
+        if found["State"]["Paused"]:
+            server.containers.unpause(NODE)
         inside = server.client()
         inside.docker.shut_down(inside.container.id, inside.container.server_user)
 
@@ -106,7 +146,7 @@ def _start(runtime: ContainerRuntime, verifiers: Mapping[str, str]) -> None:
             return True
         return False
 
-    with tolerated("the container has the restored data, but does not answer"):  # the status fails the command
+    with tolerated("the container does not answer"):  # the status fails the command
         wait_until(answers, deadline=_START_SECONDS, pause=0.2, waiting_for="PostgreSQL to start")
 
 

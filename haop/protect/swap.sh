@@ -27,6 +27,7 @@ entries() {  # a folder: the names that are renamed in any order
 identifier() { od -An -tx1 -N 8 "$1/global/pg_control" 2>/dev/null || true; }
 
 # Moves the restored files into the work folder while the server runs; each on its own, so that they need their space once.
+# Prints "linked" if the present WAL is outside the data directory.
 fill() {  # the server's user; "yes" if the present configuration files may stay
     restored=/other/data.restored
     rm "$restored/restored"  # only a complete restore has it
@@ -42,6 +43,8 @@ fill() {  # the server's user; "yes" if the present configuration files may stay
         done
     fi
     admit_clients "$new/pg_hba.conf"
+    sed -i "/^$blocker\$/d" "$new/$settings"  # of an earlier swap, whose record was lost
+    if [ -L pg_wal ]; then echo linked; fi
     chown -hR "$(stat -c %u:%g PG_VERSION 2>/dev/null || echo "$1")" "$WORK"
     flush .
 }
@@ -61,7 +64,7 @@ admit_clients() {  # pg_hba.conf
 
 rejects_all() { grep -qs '^local.*reject$' "$1" && ! grep -Eqv '^#|^$|reject$' "$1"; }  # pg_hba.conf
 
-# A running server goes on, but none starts after this. Prints "blocked", unless the swap is over or its volume is gone.
+# A running server goes on, but none starts after this. Prints "blocked", unless the swap is over.
 block() {
     if [ ! -f "$new/$settings" ]; then return; fi
     if ! grep -qsxF "$blocker" "$settings"; then
@@ -100,18 +103,32 @@ swap() {  # the container has been stopped since `block`
 # Moves the old data to /other, after the server has started. Prints "kept" if there were any.
 keep() {
     if [ -d "$old" ] && [ "$(entries "$old")" ]; then
-        find /other -mindepth 1 -delete
+        find /other -mindepth 1 -maxdepth 1 -exec rm -rf {} +
         require_room "$old" /other
-        cp -a "$old/." /other/
+        cp -a "$old/." /other/ || { echo 'problem they cannot be copied'; exit 1; }
         chmod 700 /other
         flush /other
         mv "$old" "$WORK/copied"
         flush .
     fi
     if [ "$(entries /other)" ]; then echo kept; fi
-    cancel
+    rm -rf "$WORK"
 }
 
-cancel() { rm -rf "$WORK"; }
+# Gives up, and prints "unblocked" if it had come that far. After the first rename it only prints "begun".
+cancel() {
+    if [ -d "$WORK/emptied" ] || { [ -d "$old" ] && [ "$(entries "$old")" ]; }; then
+        echo begun
+        return
+    fi
+    rm -rf "$new"  # first: the disk may be full
+    if grep -qsxF "$blocker" "$settings"; then
+        if [ -d "$old" ] && [ ! -f "$old/PG_VERSION" ]; then rm -f PG_VERSION; fi
+        if [ -d "$old" ] && [ ! -f "$old/$settings" ]; then rm "$settings"; else sed -i "/^$blocker\$/d" "$settings"; fi
+        flush .
+        echo unblocked
+    fi
+    rm -rf "$WORK"
+}
 
 "$@"

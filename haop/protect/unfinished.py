@@ -11,4 +11,4 @@ from haop.protect.records import SWAP
 def unfinished(project: Project) -> Iterator[Unfinished]:
     if SWAP.exists(project) and not locks.command_record(project):
         message = "a restore was interrupted, and PostgreSQL may refuse to start"
-        yield Unfinished(interrupted_finding(message, only_up("complete the restore")), {"up"})
+        yield Unfinished(interrupted_finding(message, only_up("end the restore")), {"up"})

@@ -43,6 +43,7 @@ switch() {  # system identifier; with "anew", the present history ends even if i
 }
 
 require_switched() {
+    if [ -s "$repository/switching" ]; then refuse "a command was interrupted while it changed $repository: haop protect --accept-data"; fi
     if [ -e "$repository/switching" ]; then refuse "an upgrade was interrupted while it changed $repository: repeat that haop upgrade"; fi
 }
 

@@ -186,7 +186,7 @@ shrink_copy() {
 # files. The control file has the settings that recovery needs. fsync is off: `finish` flushes a copy that is kept.
 replay() {
     libraries=$(named_libraries)
-    sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[.]/d; /^include/d' \
+    sed '/^primary_/d; /^synchronous_standby_names/d; /^recovery_/d; /^restore_command/d; /^haop[._]/d; /^include/d' \
         "$folder/postgresql.auto.conf" >"$private/auto.conf"
     if ! grep -q '^LABEL: .* unmanaged$' "$folder/backup_label"; then
         if [ "$unmanaged" ]; then sed -i '/^synchronized_standby_slots/d' "$private/auto.conf"; fi  # of a former cluster
@@ -221,6 +221,9 @@ replay() {
             refuse "the recovery failed: $(sed -nE '/the database system is/d; s/.*(FATAL|PANIC): *//p' "$private/log" | tail -n 1)${unloadable:+; these libraries cannot be loaded:$unloadable}"
         fi
         sleep 0.02
+        if [ "$unmanaged" ] && [ "$(disk_space "$folder" | cut -d ' ' -f 1)" = 0 ]; then
+            refuse "the disk of $folder is full, but for the database's reserve: free some space"
+        fi
     done
 }
 

@@ -79,7 +79,8 @@ copy_server() {  # target_session_attrs, further options
     rm -rf "$new"
     # The server spends less on compressing the data than on encrypting them for TLS, and with a worker it keeps
     # reading meanwhile. Not every build has zstd.
-    if [ "$packed" != zst ] || ! "${bin}pg_basebackup" --pgdata "$new" --compress server-zstd:level=3,workers=1 "$@" 2>/dev/null; then
+    if [ "$packed" != zst ] || ! failure=$("${bin}pg_basebackup" --pgdata "$new" --compress server-zstd:level=3,workers=1 "$@" 2>&1); then
+        case ${unmanaged:+${failure:-}} in *'File too large'*) refuse "$no_room" ;; esac  # see limit_backup_size
         base_backup_through_pipes "$@" || return 1
     fi
     sums=$(checksums "$new") && printf '%s\n' "$sums" >"$new/checksums"

@@ -57,7 +57,7 @@ class Killed(BaseException):
 @pytest.mark.parametrize(
     "renames", [0, 9, 33], ids=["before the first rename", "among the old files", "among the new files"]
 )
-def test_container_does_not_start_during_the_swap_and_up_completes_it(shop, haop, monkeypatch, renames):
+def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, monkeypatch, renames):
     orders, real = shop.write(), swap._run
     shop.haop("restore-point", f"swap-{renames}")
     shop.write()
@@ -80,8 +80,9 @@ def test_container_does_not_start_during_the_swap_and_up_completes_it(shop, haop
     log = shop.run("docker", "logs", shop.container)
     assert not re.search("initdb|database system|starting PostgreSQL", log.stdout + log.stderr)
     assert "interrupted" in shop.problems(4)
-    shop.haop("up")
-    assert shop.orders() == orders
+    assert ("is cancelled" in shop.haop("up")) == (renames == 0)
+    assert shop.orders() == (orders + 1 if renames == 0 else orders)
+    assert [*shop.volume().glob("*haop*")] == []
 
 
 def test_new_data_are_not_touched_and_no_backup_expires(shop):

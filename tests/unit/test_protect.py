@@ -35,7 +35,13 @@ notify = {}
         pytest.param(END, {"content": None}, Verdict.FOREIGN, Verdict.OWN, id="a gap"),
         pytest.param(END, {"content": None}, Verdict.OLDER, Verdict.OLDER, id="an old copy that has removed that WAL"),
         pytest.param(END, {"timeline": 1}, Verdict.OWN, Verdict.OLDER, id="a copy from before a restore"),
-        pytest.param(END, {"timeline": 3, "position": 1}, Verdict.OLDER, Verdict.OWN, id="a restore"),
+        pytest.param(
+            END, {"timeline": 3, "history": "1\t0/1\thaop restore at=1\n"}, Verdict.OLDER, Verdict.OWN, id="a restore"
+        ),
+        pytest.param(END, {"timeline": 3, "history": "2\t0/3002004\t-\n"}, Verdict.OWN, Verdict.OWN, id="a promotion"),
+        pytest.param(
+            END, {"timeline": 3, "history": "2\t0/3002000\t-\n"}, Verdict.OWN, Verdict.OLDER, id="a stale standby"
+        ),
         pytest.param(END, {"system": "78"}, Verdict.OWN, Verdict.FOREIGN, id="initdb"),
         pytest.param(WalEnd.parse("76\n"), {}, Verdict.OWN, Verdict.FOREIGN, id="initdb before any WAL"),
         pytest.param(WalEnd.parse(""), {}, Verdict.UNKNOWN, Verdict.OWN, id="a new repository"),

@@ -4,6 +4,7 @@ SELECT json_build_object(
     'system', (SELECT system_identifier::text FROM pg_control_system()),
     'major', current_setting('server_version_num')::int / 10000,
     'timeline', ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int,
+    'history', pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', 0, 1000000, true),
     'position', pg_current_wal_lsn() - '0/0',
     'content', encode(pg_read_binary_file('pg_wal/' || nullif(:'segment', ''), :offset, :length, true), 'hex'),
     'started', extract(epoch FROM pg_postmaster_start_time())::text,
