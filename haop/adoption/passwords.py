@@ -105,7 +105,7 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
         )
         if may_set:
             for role in _set_passwords(cluster, connection, wanted):
-                if role in differing and not roles.password_matches(stored[role], role, wanted[role]):
+                if role in differing and stored[role] and not roles.password_matches(stored[role], role, wanted[role]):
                     _warn_of_reset(
                         role, "DATABASE_PASSWORD" if role == cluster.project.spec.owner else "POSTGRES_PASSWORD"
                     )

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.adoption.facts import Additions, OldContainer
+from haop.adoption.undo import UNDONE_CONFIG
 from haop.application import gitignore
 from haop.backup import commands, post_restore
 from haop.backup.config import Archive, Offsite
@@ -160,7 +161,7 @@ def undo(cluster: Cluster, progress: Progress) -> list[str]:
         shutil.rmtree(root / name, ignore_errors=True)
     if cluster.secrets.values.get("OFFSITE_PASSWORD"):
         return [*left, f"{CONFIG} and {ENV} in {root}: only OFFSITE_PASSWORD opens the offsite backups"]
-    for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME):
+    for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME, UNDONE_CONFIG):
         (root / name).unlink(missing_ok=True)
     with suppress(OSError):  # it has files of the user
         root.rmdir()

@@ -14,6 +14,7 @@ from haop.project.names import ID_KEY
 SUPERUSER_KEY = "CLUSTER_SUPERUSER"
 _PASSWORDS = ("POSTGRES_PASSWORD", "DATABASE_PASSWORD")
 _OF_THE_SERVER = (TABLE, "database", "cluster.runtime")
+_OF_THE_CLUSTER = (*_OF_THE_SERVER, *OF_CLUSTERS, "guard.enabled", "objectives")
 
 
 def for_cluster(protected: Project, new: Mapping[str, str]) -> dict[str, str]:
@@ -32,7 +33,7 @@ def for_container(cluster: Project, record: AdoptionRecord, spec: ClusterSpec) -
     env = env_file.with_values(env, {**dict.fromkeys({*_PASSWORDS} - chosen_by_haop), SUPERUSER_KEY: created})
     # This machine remembers the cluster's ID as undone, and refuses an old copy of its folder.
     env = env_file.with_values_of(env, new[ENV], [ID_KEY, *({ADMIN_KEY} - env_file.values(env).keys())])
-    return {**new, CONFIG: _config(cluster, new[CONFIG], (*_OF_THE_SERVER, *OF_CLUSTERS, "guard.enabled")), ENV: env}
+    return {**new, CONFIG: _config(cluster, new[CONFIG], _OF_THE_CLUSTER), ENV: env}
 
 
 def _config(old: Project, new: str, left_out: Collection[str]) -> str:

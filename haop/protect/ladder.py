@@ -4,6 +4,7 @@ Each way stops one stack, converts the project's files, and starts the other sta
 decides what an interrupted command finds.
 """
 
+import logging
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -31,6 +32,7 @@ from haop.operations import down
 from haop.operations.init import Protection
 from haop.operations.status import Assessment
 from haop.postgres import replication
+from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, STACK, Project, applied, load, load_folder, location, locks, unfinished
 from haop.project.audit import record as record_event
 from haop.protect import command, conversion, plan, setup
@@ -46,6 +48,7 @@ from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
+_LOG = logging.getLogger(__name__)
 _CATCH_UP_SECONDS = 60.0
 _HOLD_WAL = "SELECT lsn FROM pg_create_physical_replication_slot('haop_adoption', true, true)"
 _DROP_SLOT = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'haop_archive'"
@@ -94,7 +97,13 @@ def examine(cluster: Cluster) -> Additions:
     command.require_running(cluster)
     _refuse_other_data(cluster)
     own = command.additions(command.runtime_of(cluster).server.client())
-    roles = (secrets.admin_user, secrets.replication_user, secrets.monitor_user, *command.cluster_roles(own, secrets))
+    roles = (
+        secrets.admin_user,
+        secrets.replication_user,
+        secrets.monitor_user,
+        READER,
+        *command.cluster_roles(own, secrets),
+    )
     return Additions(roles, own.settings)
 
 
@@ -233,6 +242,9 @@ def plan_return(undone: Undone, found: OldContainer, database: str | None) -> tu
         hint = f"drop the role if the undo has left it; else write another name into {former.root / ENV}"
         raise Refused(f"{found.name} has a role {taken[0]}, whose name haop needs", hint=hint)
     folder.require_mounted(Cluster.of(former))
+    for path in inside.shell('ls -d "$PGDATA"/*/global 2>/dev/null || true').splitlines():
+        message = "%s in %s has old data of a restore or an upgrade; every backup includes them until you delete them"
+        _LOG.warning(message, path.removesuffix("/global"), found.name)
     return replace(planned, roles=roles), conversion.for_container(former, undone.record, planned.spec)
 
 

@@ -5,7 +5,7 @@
 older_data_sql() {  # the superuser's name; a file with its password that the server can read, and whose path has no quote
     # shellcheck disable=SC2016 # the dollars are those of SQL
     printf '%s ' 'DO $$BEGIN' "SET LOCAL password_encryption = 'scram-sha-256';" \
-        "IF to_regrole('postgres') IS NULL THEN CREATE ROLE postgres SUPERUSER; END IF;" \
+        "IF to_regrole('postgres') IS NULL THEN CREATE ROLE postgres LOGIN SUPERUSER; END IF;" \
         "IF to_regrole('$1') IS NULL THEN CREATE ROLE $1; END IF;" \
         "IF '$1' = 'postgres' AND to_regrole('haop_admin') IS NOT NULL THEN ALTER ROLE haop_admin NOLOGIN PASSWORD NULL; END IF;" \
         "EXECUTE format('ALTER ROLE $1 LOGIN SUPERUSER PASSWORD %L', rtrim(pg_read_file('$2'), chr(10)));" \
