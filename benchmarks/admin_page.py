@@ -32,11 +32,11 @@ class Site:
         self._client = Client()
         self._client.force_login(user)
 
-    def page_seconds(self, *, reconnect: bool) -> float:
+    def page_seconds(self, *, reconnect: bool, pages: int = _PAGES) -> float:
         """The median of one round."""
         self._select()
         times = []
-        for _ in range(_PAGES):
+        for _ in range(pages):
             begun = time.perf_counter()
             if self._client.get("/admin/auth/user/").status_code != 200:
                 raise SystemExit("the admin page failed")

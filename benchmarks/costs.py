@@ -1,14 +1,16 @@
-"""The costs of an adopted stack, with this checkout and with the last release.
+"""The costs of an adopted stack, with this checkout and with the last release, and those of a protected one.
 
-Needs root, Docker on this machine's kernel, git's history, and the package postgresql-15-repmgr.
+Needs root and Docker on this machine's kernel; for an adopted stack also git's history and postgresql-15-repmgr.
 
     stack     idle processor time and memory, and a page of Django's admin, beside a plain container
     commands  `adopt` with backups; then `up`, `doctor` and `status`
     kill      the write gap of a SIGKILL, beside repmgr
+    protect   the page, pgbench and idling of a protected container, beside a plain one; only with this checkout
 """
 
 import argparse
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -17,19 +19,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import product
+from pathlib import Path
 
 from benchmarks import failover, stack
 from benchmarks.admin_page import Site, relative_rate
 from benchmarks.figures import record
 from benchmarks.haop_side import RUNTIMES, haop_side
 from benchmarks.stack import Stack
-from benchmarks.timing import in_turn
+from benchmarks.timing import HAOP, in_turn, paired_ratio
 from tests import support
 from tests.releases import versions
 
 _ADOPTIONS, _COMMANDS, _KILLS = 3, 7, 9
 _SETTLE_SECONDS = 15
 _QUIET_SECONDS, _IDLE_SECONDS = 20, 60
+_PAGE_ROUNDS, _READ_ROUNDS, _WRITE_ROUNDS = 60, 56, 24  # the targets of the first two leave only 3 %
+_SCALE, _WARM_UP_SECONDS = 10, 5  # of pgbench
 
 Versions = Mapping[str, Sequence[str]]  # haop's command, by column
 
@@ -37,12 +42,16 @@ Versions = Mapping[str, Sequence[str]]  # haop's command, by column
 def main() -> None:
     parts = {"stack": beside_plain, "commands": commands, "kill": kill}
     parser = argparse.ArgumentParser()
-    parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
+    parser.add_argument("--parts", nargs="+", choices=[*parts, "protect"], default=[*parts, "protect"])
     options = parser.parse_args()
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed haop has its bytecode
+    if "protect" in options.parts:
+        protected_beside_plain()
+    if not (compared := [name for name in options.parts if name in parts]):
+        return
     with versions.released(versions.LAST) as release:
         pythons = {"release": release.python, "checkout": sys.executable}
-        for name in options.parts:
+        for name in compared:
             parts[name]({column: (python, "-P", "-m", "haop") for column, python in pythons.items()})
 
 
@@ -78,6 +87,53 @@ def beside_plain(sides: Versions) -> None:
             }
     for row in found["checkout"]:
         show(row, {column: found[column][row] for column in sides})
+
+
+def protected_beside_plain() -> None:
+    """Measure and record what backups and alerts cost a container. Other stacks of haop would lower its PSS."""
+    with _new_stack("plain", (HAOP,)) as plain, _new_stack("protected", (HAOP,)) as protected:
+        sides = protected, plain
+        protected.protect()
+        (cpu, _), (plain_cpu, _) = idle(sides)
+        own = protected.groups(protected.cluster)
+        cells: dict[str, float | Sequence[float]] = {
+            "containers": len(own),
+            "memory": statistics.median(_memory_samples(own)),
+            "cpu": (cpu, plain_cpu),
+        }
+        ours, theirs = (Site(side.address()) for side in sides)
+        for row, reconnect in {"page-kept": False, "page": True}.items():
+            rate = partial(_page_rate, reconnect=reconnect)
+            cells[row] = paired_ratio(partial(rate, ours), partial(rate, theirs), _PAGE_ROUNDS)
+        for side in sides:
+            side.in_application("pgbench", "--initialize", "--quiet", f"--scale={_SCALE}")
+            side.in_application("psql", "--command=CHECKPOINT")
+        for row, script, rounds in (("reads", "select-only", _READ_ROUNDS), ("writes", "tpcb-like", _WRITE_ROUNDS)):
+            for side in sides:  # the first use of a page after a checkpoint costs more
+                _query_rate(script, side, _WARM_UP_SECONDS)
+            rate = partial(_query_rate, script, seconds=1)
+            cells[row] = paired_ratio(partial(rate, protected), partial(rate, plain), rounds)
+        print(cells, flush=True)
+        protected.run(HAOP, "status")  # a backup service that has failed costs nothing
+    record("protect", "measured", cells)
+
+
+def _memory_samples(groups: Sequence[Path]) -> Iterator[float]:
+    """Yield the MiB of these cgroups five times: a single sample may meet a short-lived psql."""
+    for _ in range(5):
+        yield sum(map(stack.memory_bytes, groups)) / 2**20
+        time.sleep(0.5)
+
+
+def _page_rate(site: Site, *, reconnect: bool) -> float:
+    return 1 / site.page_seconds(reconnect=reconnect, pages=7)
+
+
+def _query_rate(script: str, side: Stack, seconds: int) -> float:
+    output = side.in_application("pgbench", f"--builtin={script}", f"--time={seconds}", "--client=8", "--no-vacuum")
+    if not (found := re.search(r"tps = ([\d.]+)", output)):
+        raise SystemExit(f"pgbench completed no transaction in {seconds} s: the machine is too busy")
+    return float(found[1])
 
 
 def idle(stacks: Sequence[Stack]) -> list[tuple[float, float]]:

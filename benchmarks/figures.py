@@ -25,6 +25,7 @@ class Table(NamedTuple):
 
 
 _SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
+_INTERVAL = "{:.2f} ({:.2f} to {:.2f})"
 SIDES = {
     "haop, local processes": "haop, processes",
     "haop, Compose": "haop, Compose",
@@ -91,6 +92,19 @@ TABLES = {
             "status": ("`haop status`", "{:.2f} s"),
             "kill-local": ("write gap of a SIGKILL, of repmgr's: processes", "{:.2f}"),
             "kill-compose": ("the same: Compose", "{:.2f}"),
+        },
+    ),
+    "protect": Table(
+        "",
+        {"measured": "measured", "target": "target"},
+        {
+            "page-kept": ("a page on a kept connection, of the plain container's rate", _INTERVAL),
+            "page": ("the same with a connection for each page", _INTERVAL),
+            "reads": ("pgbench's reads, likewise", _INTERVAL),
+            "writes": ("pgbench's writes, likewise", _INTERVAL),
+            "containers": ("idle: haop's running containers", "{:.0f}"),
+            "memory": ("idle: their memory", "{:.0f} MiB"),
+            "cpu": ("idle, of a core: those and the database; the plain container", "{:.1f} %; {:.1f} %"),
         },
     ),
     "failover": Table(

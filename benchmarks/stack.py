@@ -1,4 +1,4 @@
-"""An application's Compose stack, as it is or adopted, and what it takes of the machine."""
+"""An application's Compose stack, as it is, protected or adopted, and what it takes of the machine."""
 
 import json
 import subprocess
@@ -11,6 +11,7 @@ import psutil
 import psycopg
 
 from benchmarks.timing import HAOP
+from haop.model.config.container import IMAGE_PREFIX
 from haop.system.waiting import wait_until
 from tests import support
 
@@ -54,8 +55,24 @@ class Stack:
 
     def adopt(self) -> None:
         self.run(*self.haop, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
-        if f"/{self.cluster}-guard-1" not in {each["Name"] for each in self._containers()}:
+        self._require_guard()
+
+    def protect(self) -> None:
+        """Add backups, and alerts to a port of this machine."""
+        self.run(*self.haop, "protect", "db", "--yes", f"--backup={self.folder.parent / 'backups'}")
+        lines = {"haop.toml": "[notify]", ".env": f"NOTIFY_URLS=json://127.0.0.1:{support.free_ports(1)}/"}
+        for name, line in lines.items():
+            with (self.folder / self.cluster / name).open("a") as file:
+                file.write(f"\n{line}\n")
+        self.run(*self.haop, "up", "--yes")
+        self._require_guard()
+
+    def _require_guard(self) -> None:
+        if not self.groups(f"{self.cluster}-guard-"):
             raise SystemExit("the guard is no service on this machine, so its cost would be missing")
+
+    def in_application(self, *argv: str) -> str:
+        return self.run("docker", "exec", f"{self.name}-app-1", *argv)
 
     def answers(self) -> bool:
         with suppress(psycopg.Error), psycopg.connect(self.conninfo):
@@ -67,9 +84,9 @@ class Stack:
         [details] = json.loads(self.run("docker", "inspect", f"{self.name}-db-1"))
         return str(details["NetworkSettings"]["Networks"][f"{self.name}_default"]["IPAddress"])
 
-    def groups(self) -> list[Path]:
-        """The cgroup of each container but the application's."""
-        return [cgroup(container) for container in self._containers()]
+    def groups(self, prefix: str = "") -> list[Path]:
+        """Return the cgroups of the running containers whose names have this prefix, except the application's."""
+        return [cgroup(each) for each in self._containers() if each["Name"].startswith(f"/{prefix}")]
 
     def remove(self) -> None:
         commands = [("docker", "compose", "down", "--timeout", "1")]
@@ -78,6 +95,7 @@ class Stack:
             commands.append((*self.haop, "-C", self.cluster, "down", "--volumes", "--yes"))
         commands.append(("docker", "compose", "--file", "compose.yaml", "down", "--volumes"))
         commands.append(("docker", "volume", "rm", "--force", f"{self.name}_haop-empty"))
+        commands.append(("docker", "rmi", f"{IMAGE_PREFIX}{self.cluster}:{MAJOR}"))
         for argv in commands:
             subprocess.run(argv, cwd=self.folder, capture_output=True, check=False)
 

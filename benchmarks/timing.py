@@ -33,6 +33,20 @@ def in_turn(sides: Mapping[str, Callable[[], float]], runs: int) -> dict[str, fl
     return {name: statistics.median(values) for name, values in taken.items()}
 
 
+def paired_ratio(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> tuple[float, float, float]:
+    """Return the median ratio of two rates, and the bounds of its 95 % confidence interval.
+
+    The order is A B B A ..., so that a drift of the machine's speed favours no side.
+    """
+    ratios = []
+    for number in range(rounds):
+        rates = {side: side() for side in ((ours, theirs) if number % 2 else (theirs, ours))}
+        ratios.append(rates[ours] / rates[theirs])
+    ratios.sort()
+    outside = max(0, int((rounds - 1 - 1.96 * rounds**0.5) / 2))  # the sign test, by the normal approximation
+    return statistics.median(ratios), ratios[outside], ratios[-1 - outside]
+
+
 def show(name: str, values: Sequence[float]) -> None:
     """Print the median of seconds, their range and their number."""
     spread = f"[{min(values) * 1000:.0f} to {max(values) * 1000:.0f}]"
