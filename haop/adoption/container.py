@@ -280,8 +280,9 @@ class OldContainerClient:
                 'REASSIGN OWNED BY :"role" TO CURRENT_USER \\; DROP OWNED BY :"role" \\; DROP ROLE :"role";',
             ]
         override += [f'DROP ROLE "{superuser}";'] if superuser else []
+        session = {"PGOPTIONS": f"{_OPTIONS['PGOPTIONS']} -c synchronous_commit=local"}  # a standby may be missing
         self.sql(
-            old, "\n".join(override), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own_names)} | _OPTIONS
+            old, "\n".join(override), {f"HAOP_ROLE_{number}": name for number, name in enumerate(own_names)} | session
         )
 
     def remove_volume(self, name: str) -> None:

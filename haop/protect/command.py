@@ -10,7 +10,7 @@ from pathlib import Path
 from haop.adoption.facts import Additions, OldContainer
 from haop.adoption.undo import UNDONE_CONFIG
 from haop.application import gitignore
-from haop.backup import commands, post_restore
+from haop.backup import commands, folder, post_restore
 from haop.backup.config import Archive, Offsite
 from haop.backup.layout import SWITCHING
 from haop.backup.service import BackupService, concise_errors
@@ -18,6 +18,7 @@ from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
 from haop.model.hint import only_up
+from haop.model.service import State
 from haop.model.settings import ARCHIVE
 from haop.operations import down, init, status, up
 from haop.operations.apply import apply
@@ -28,7 +29,7 @@ from haop.project import CONFIG, ENV, STACK, Edit, Secrets, load, locks, migrati
 from haop.project.audit import audited, record
 from haop.protect import setup
 from haop.protect.client import ContainerClient
-from haop.protect.conversion import SUPERUSER_KEY
+from haop.protect.conversion import SUPERUSER_KEY, chosen_passwords
 from haop.protect.plan import Plan, selector
 from haop.protect.records import Verdict
 from haop.protect.runtime import ContainerRuntime
@@ -59,8 +60,9 @@ def protect(plan: Plan, protection: Protection, progress: Progress) -> tuple[Clu
                 defer_signals(),
                 tolerated(f"parts of haop may be left; to remove them: haop -C {plan.root} protect --undo"),
             ):
-                undo(Cluster.of(load(plan.root)), NO_PROGRESS)
-                error.hint = f"{plan.container.name} is as it was; remove the cause, then repeat this command"
+                undo(Cluster.of(load(plan.root)), NO_PROGRESS, keeps_roles=plan.has_roles)
+                result = "keeps the roles of haop that it had, and their rules" if plan.has_roles else "is as it was"
+                error.hint = f"{plan.container.name} {result}; remove the cause, then repeat this command"
             raise
         record(cluster.project, "protect", plan.container.name, node=NODE)
         return _with_first_backup(plan.root, assessment, progress)
@@ -119,6 +121,7 @@ def other_data(cluster: Cluster) -> str | None:
 def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Set the existing backups aside in the repository, and begin those of the container's present data."""
     runtime = runtime_of(cluster)
+    folder.require_mounted(cluster)  # another major version is found without the repository
     inside = runtime.server.client()
     major = int(inside.sql("SHOW server_version_num")) // 10000
     if major != cluster.project.spec.postgres:
@@ -139,28 +142,37 @@ def accept_data(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.A
 
 
 def require_removable(cluster: Cluster) -> None:
-    """Refuse while the container is stopped: haop's roles could not be removed."""
-    if runtime_of(cluster).server.inspect():
-        require_running(cluster)
+    """Refuse while the container is stopped, or refuses its own superuser: haop's roles could not be removed."""
+    if (runtime := runtime_of(cluster)).state(NODE).state is State.ABSENT:
+        return
+    require_running(cluster)
+    inside = runtime.server.client()
+    try:
+        inside.docker.query_catalogue(inside.container)  # without the fallback to haop_admin, which cannot drop itself
+    except Refused as error:
+        error.hint = "give the container the present POSTGRES_USER and POSTGRES_PASSWORD; then repeat this command"
+        raise
 
 
-def undo(cluster: Cluster, progress: Progress) -> list[str]:
+def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> list[str]:
     """Remove haop's services, what it has added to the server, and the project's files. Return what is left."""
     runtime, spec, root = runtime_of(cluster), cluster.project.spec, cluster.project.root
     left = [f"the backups in {BackupService.of(cluster, running=False).archive.repository}"]
     down.down(cluster, progress, volumes=True, report=lambda _: None)
-    if runtime.server.inspect():
+    if not runtime.server.inspect():
+        left.append(f"haop's roles in the data of {spec.container}, which has no container")
+    elif not keeps_roles:
         with progress.step("remove haop's roles, database, rules and settings"):
             drop_cluster_roles(runtime.server.client(), cluster.secrets)
             left += setup.remove(runtime.server.client(), cluster.secrets)
-    else:
-        left.append(f"haop's roles in the data of {spec.container}, which has no container")
     runtime.stack.containers.untag(f"{IMAGE_PREFIX}{spec.name}")
     left += [f"the volume {name}, with the data from before a restore" for name in runtime.kept_volumes()]
     for name in (STACK, DOT_HAOP):
         shutil.rmtree(root / name, ignore_errors=True)
     if cluster.secrets.values.get("OFFSITE_PASSWORD"):
         return [*left, f"{CONFIG} and {ENV} in {root}: only OFFSITE_PASSWORD opens the offsite backups"]
+    if keys := chosen_passwords(cluster.secrets.values):
+        return [*left, f"{CONFIG} and {ENV} in {root}: haop adopt has set {' and '.join(keys)} in the database"]
     for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME, UNDONE_CONFIG):
         (root / name).unlink(missing_ok=True)
     with suppress(OSError):  # it has files of the user

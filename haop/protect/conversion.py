@@ -36,6 +36,11 @@ def for_container(cluster: Project, record: AdoptionRecord, spec: ClusterSpec) -
     return {**new, CONFIG: _config(cluster, new[CONFIG], _OF_THE_CLUSTER), ENV: env}
 
 
+def chosen_passwords(env: Mapping[str, str]) -> list[str]:
+    """Return the keys of a protected container's `.env` with a password that an adoption gave a role of the user."""
+    return [key for key in _PASSWORDS if key in env and not (key == "POSTGRES_PASSWORD" and SUPERUSER_KEY in env)]
+
+
 def _config(old: Project, new: str, left_out: Collection[str]) -> str:
     """Return the new `haop.toml` with the keys of the old one, and with the user's own comments at its end."""
     of_haop = new + rendering.project_files(old.spec)[CONFIG]

@@ -16,6 +16,7 @@ from haop.docker import helpers, volumes
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.errors import Refused
+from haop.model.authentication import ADMIN
 from haop.model.config.container import ContainerSpec
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.deployment import CONTAINER
@@ -28,6 +29,10 @@ from haop.protect import client, setup
 from haop.protect.client import ContainerClient
 from haop.protect.setup import ServerFacts
 
+_ROLES = ("haop_replicator", "haop_monitor")
+_ORDINARY_OWNER = """SELECT rolname FROM pg_database JOIN pg_roles ON pg_roles.oid = datdba
+    WHERE datname = 'haop_maintenance' AND NOT rolsuper"""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
@@ -37,7 +42,8 @@ class Plan:
     container: OldContainer
     spec: ClusterSpec  # only for the templates of the new project
     facts: ServerFacts
-    roles: tuple[str, str] = ("haop_replicator", "haop_monitor")
+    has_roles: bool  # of haop, as from a project whose folder is lost
+    roles: tuple[str, str] = _ROLES
 
 
 def find_container(reference: str, base: Path) -> OldContainer:
@@ -107,6 +113,9 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
     facts = ServerFacts.read(inside)
     for problem, hint in _problems(found, server, facts):
         raise Refused(f"{found.name} cannot be protected: {problem}", hint=hint)
+    if owner := inside.sql(_ORDINARY_OWNER).strip():
+        message = f"{found.name} cannot be protected: {owner} has a database haop_maintenance, whose name haop needs"
+        raise Refused(message, hint="rename it: ALTER DATABASE haop_maintenance RENAME TO ...")
     setup.require_possible(facts, found.name)
     _require_route(containers, found, server, facts)
     if helpers.labelled(containers, f"com.docker.compose.project={name}"):
@@ -116,7 +125,10 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         )
     if former and not database and former.database in server.names:
         database = former.database
-    return Plan(root=root, container=found, spec=spec_of(found, name, server, database), facts=facts)
+    has_roles = any(map(server.role, (ADMIN, *_ROLES, setup.GROUP)))
+    return Plan(
+        root=root, container=found, spec=spec_of(found, name, server, database), facts=facts, has_roles=has_roles
+    )
 
 
 def spec_of(found: OldContainer, name: str, server: OldServer, database: str | None) -> ClusterSpec:
@@ -188,8 +200,8 @@ def require_own_backups(plan: Plan, repository: str) -> None:
         or (helpers.read_volume(containers, repository, IDENTIFIER) or b"").strip() != plan.facts.system.encode()
     ):
         hint = Hint(
-            "; to restore them here, then name their folder under [backup] in haop.toml: haop up --yes, haop "
-            "restore --latest",
+            "; to restore them here, protect with an empty folder first, and name theirs under [backup] in the new "
+            "haop.toml; then: haop up --yes, haop restore --latest",
             "up",
             "restore",
         )

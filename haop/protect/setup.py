@@ -136,7 +136,10 @@ def remove(client: ContainerClient, secrets: Secrets) -> list[str]:
     names = (secrets.replication_user, secrets.monitor_user, secrets.admin_user)
     client.docker.drop_roles(client.container, (*names, GROUP), None)
     facts = ServerFacts.read(client)
-    left = [f"the role {name}, on which objects depend" for name in names if name in facts.verifiers]
+    left = []
+    for name in filter(facts.verifiers.get, names):  # before the rules go: a later `trust` would admit anybody as it
+        client.sql('\\getenv role HAOP_ROLE\nALTER ROLE :"role" NOLOGIN PASSWORD NULL', HAOP_ROLE=name)
+        left.append(f"the role {name}, on which objects depend; it can no longer log in")
     if _write_rules(client, facts, ()) == "read-only":
         left.append(f"the lines with +{GROUP} in {facts.value('hba_file')}, which is read-only")
     client.sql("SELECT pg_reload_conf()")

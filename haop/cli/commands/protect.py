@@ -117,9 +117,7 @@ def _begin(
     from haop.system.dialogue import on_interrupt
 
     may_ask = not (terminal.assumes_yes or dry_run or as_json)
-    protection = protection_options.choose(
-        backup, base, planned.root, may_ask=may_ask, warns=False, may_have_backups=True
-    )
+    protection = protection_options.choose(backup, base, planned.root, may_ask=may_ask, warns=False, needs_backups=True)
     if not protection.backup:
         raise Refused("name a folder for the backups with --backup, best on another disk", hint=_EXAMPLE)
     plan.require_own_backups(planned, protection.backup)

@@ -26,7 +26,7 @@ def choose(
     may_ask: bool,
     is_remote: bool = False,
     warns: bool = True,
-    may_have_backups: bool = False,
+    needs_backups: bool = False,
 ) -> "Protection":
     """Check the folder; on a terminal, ask for what is missing. Changes nothing.
 
@@ -37,7 +37,7 @@ def choose(
         may_ask: whether questions are wanted.
         is_remote: whether the folder is on one of several hosts.
         warns: whether to warn of a folder on the database's disk; a plan has a note instead.
-        may_have_backups: whether the folder may be a repository already.
+        needs_backups: whether the caller refuses without a folder; that folder may be a repository already.
 
     Raises:
         Refused: the folder of --backup cannot be used.
@@ -48,16 +48,19 @@ def choose(
     chosen = (
         Protection()
         if backup is None
-        else _with_folder(backup, base, project, is_remote=is_remote, may_have_backups=may_have_backups)
+        else _with_folder(backup, base, project, is_remote=is_remote, may_have_backups=needs_backups)
     )
-    while asks and not chosen.backup and (text := _ask("Folder for backups, best on another disk (Enter: no backups)")):
+    question = f"Folder for backups, best on another disk (Enter: {'cancel' if needs_backups else 'no backups'})"
+    while asks and not chosen.backup and (text := _ask(question)):
         if text.lower() in {"y", "yes", "n", "no", "none"}:  # the question before it takes such answers
             Terminal().warn(f"expected a folder, not '{text}'", "type a path, such as ~/backups, or only press Enter")
             continue
         try:
-            chosen = _with_folder(text, base, project, is_remote=is_remote, may_have_backups=may_have_backups)
+            chosen = _with_folder(text, base, project, is_remote=is_remote, may_have_backups=needs_backups)
         except Refused as error:
             Terminal().warn(error.message.removeprefix("--backup: "), error.hint)
+    if needs_backups and not chosen.backup:
+        return chosen
     if chosen.is_same_disk and warns:
         Terminal().warn(
             f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
