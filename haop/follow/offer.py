@@ -90,6 +90,8 @@ def describe(cluster: Cluster) -> Offer:
         NoPrimary: the cluster has no primary.
     """
     project = cluster.project
+    if protected := project.spec.container:
+        raise Refused(protected.needs_cluster("haop follow"))
     if project.spec.deployment is not COMPOSE:
         hint = "add a host to it instead" if project.spec.hosts else "for a second machine, use a Compose cluster"
         raise Refused(

@@ -44,7 +44,9 @@ def resolve_source(start: Path, port: int | None, *, changes_files: bool) -> str
         root = project.find(start)
     except Refused as error:
         raise Refused("no first machine was named", hint=hint) from error
-    paired = _pairing(project.load(root))
+    if container := (loaded := project.load(root)).spec.container:
+        raise Refused(container.needs_cluster("haop follow"))
+    paired = _pairing(loaded)
     if not paired or paired.stage.claims_writes:
         raise Refused(
             "this cluster takes the writes" + (f"; {paired.peer} is its follower" if paired else ""), hint=hint

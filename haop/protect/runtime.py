@@ -15,7 +15,8 @@ from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
 from haop.model.container_health import NO_CONTAINER
-from haop.model.service import Endpoint, Service, ServiceState, State
+from haop.model.finding import Gap
+from haop.model.service import DiskFacts, Endpoint, Service, ServiceState, State
 from haop.project import Project, Secrets
 from haop.protect import client
 from haop.protect.records import ORIGIN, Verdict
@@ -76,6 +77,11 @@ class ContainerRuntime(ComposeRuntime):
         return ServiceState(
             State.RUNNING, image=self._image(found), other_data=examined.why if examined.has_other_data else None
         )
+
+    def disk(self, name: str) -> DiskFacts | Gap:
+        """Return the facts of the data directory. Its owner need not be postgres: the container may have any user."""
+        found = super().disk(name)
+        return found if isinstance(found, Gap) else replace(found, owned=True)
 
     def psql(self) -> None:
         """Return no psql of this machine: only the container's own logs in without the application's password."""

@@ -30,7 +30,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
     shift 5
-    purpose=$1 stays=''
+    purpose=$1 stays='' checksums=''
     mkdir -p "${folder%/*}"
     private=$(mktemp -d /tmp/haop.XXXXXX)
     server='' watcher=''
@@ -271,6 +271,7 @@ finish() {  # the note for the history file
         done
         note_restore "$folder" "$(now)" "$1"
     fi
+    if [ "$checksums" = off ]; then "${bin}pg_checksums" --enable --no-sync --pgdata "$folder" >/dev/null; fi  # see separate
     # Flushing the file system does not report write errors, but makes initdb's fsyncs quick.
     flush "$folder"
     "${bin}initdb" --sync-only --pgdata "$folder" >/dev/null
@@ -335,6 +336,7 @@ separate() {
     primary
     if [ "$(maintain_copy -c "SELECT to_regrole('haop_roles')")" ]; then  # of a protected container; a node has its own
         sed -Ei '/^(wal_keep_size|summarize_wal|port|listen_addresses|(hba|ident)_file) |^(ssl|log|unix_socket)/d' "$private/auto.conf"
+        checksums=$(maintain_copy -c 'SHOW data_checksums')
     fi
     maintain_copy -c 'SET default_transaction_read_only = off' \
         -c "WITH changed AS (UPDATE pg_subscription SET subslotname = NULL RETURNING subname)

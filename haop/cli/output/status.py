@@ -151,9 +151,7 @@ def _moment(at: float | None) -> str | None:
 def _cluster_line(spec: ClusterSpec, assessment: Assessment) -> Text:
     observed, health = assessment.status, assessment.health
     verb = " is " if health in HEALTH_STYLES else " has "
-    word = str(health)
-    if spec.container and health not in HEALTH_STYLES:
-        word = "other data" if observed.nodes[0].service.other_data else "no usable server"
+    word = "no usable server" if spec.container and health not in HEALTH_STYLES else str(health)
     line = Text.assemble((spec.name, "bold"), verb, (word, HEALTH_STYLES.get(health, "bold red")))
     line.append(f" · PostgreSQL {_version(assessment, spec)}")
     if spec.container:
@@ -201,7 +199,8 @@ def _version(assessment: Assessment, spec: ClusterSpec) -> str:
 def _container_line(spec: ClusterSpec, assessment: Assessment) -> Text:
     (node,) = assessment.status.nodes
     state = _state(spec, assessment, node)
-    line = Text.assemble((f"{node.name} ", "bold"), (state, "green" if state == "running" else "red"))
+    verb = "has " if node.service.other_data else ""
+    line = Text.assemble((f"{node.name} ", "bold"), verb, (state, "green" if state == "running" else "red"))
     if isinstance(node, Reachable):
         line.append(f" on {node.endpoint} for {elapsed(node.server.started_at, assessment.status.at)}")
     return line
