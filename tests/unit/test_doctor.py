@@ -547,6 +547,8 @@ def test_every_finding_of_status_has_its_check() -> None:
         "follow/findings.py",
         "follow/unfinished.py",
         "model/finding.py",
+        "model/container_health.py",
+        "protect/engine.py",
         "project/losses.py",
         "cluster/access.py",
         "cluster/disks.py",
