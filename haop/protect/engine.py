@@ -87,6 +87,8 @@ class ObservingEngine(Nodes):
         if self._server.examine().verdict is Verdict.OWN:
             with progress.step("set up haop's roles, rules and settings"):
                 setup.add(self._server.client(), self.secrets)
+                if not self.observe().sender(ARCHIVE):  # it gets no address before its roles exist
+                    self._server.examine(again=True)
         return f"started {', '.join(started)}" if started else "nothing to start"
 
     def _is_examined(self) -> bool:

@@ -47,6 +47,7 @@ class ServerWal:
     history: str | None = None  # the file of that timeline
     position: int
     content: str | None  # in hexadecimal, at the place of `WalEnd.content`; None: the server lacks that segment
+    has_roles: bool = True
     started: str
     port: int
 

@@ -96,7 +96,8 @@ class ProtectedServer:
                 return replace(result, why="haop cannot reach its port")
             result = Examination(host=routes[0].host, port=routes[0].port, why=problem)
             if not problem:
-                self._tell_archive(routes[1].host, str(routes[1].port), server.started, _sender_timeout(found))
+                address = routes[1].host, str(routes[1].port), server.started, _sender_timeout(found)
+                self._tell_archive(*address if server.has_roles else ())  # failed logins would fill the server's log
                 result = replace(result, verdict=verdict)
         except HaopError as error:
             return replace(result, why=error.message)

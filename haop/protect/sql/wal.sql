@@ -7,5 +7,6 @@ SELECT json_build_object(
     'history', pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', 0, 1000000, true),
     'position', pg_current_wal_lsn() - '0/0',
     'content', encode(pg_read_binary_file('pg_wal/' || nullif(:'segment', ''), :offset, :length, true), 'hex'),
+    'has_roles', to_regrole('haop_roles') IS NOT NULL,
     'started', extract(epoch FROM pg_postmaster_start_time())::text,
     'port', current_setting('port')::int)
