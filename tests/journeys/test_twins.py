@@ -9,7 +9,7 @@ import pytest
 from tests.compose.stacks import docker
 from tests.conftest import require_bindir, require_compose
 from tests.journeys.twins import actions, histories, routines, stack
-from tests.journeys.twins.differences import Difference
+from tests.journeys.twins.differences import Difference, ProtectedDifference
 from tests.tiers.versions import NEWEST
 
 ROUTINES = inspect.getsource(routines)
@@ -39,17 +39,28 @@ def test_each_program_of_postgresql_is_a_step_or_left_out_for_a_reason():
 
 
 @pytest.mark.quick
-def test_differences_are_the_table_of_the_manual():
-    page = (Path(__file__).parents[2] / "docs/adopt.md").read_text()
+@pytest.mark.parametrize(("name", "differences"), [("adopt", Difference), ("protect", ProtectedDifference)])
+def test_differences_are_the_table_of_the_manual(name, differences):
+    page = (Path(__file__).parents[2] / f"docs/{name}.md").read_text()
     section = page.partition("## Your routines")[2].partition("\n#")[0]
     _, *rows = re.findall(r"(?m)^\| (.+) \| (.+) \|$", section)
     table = [(routine, *re.findall(r"`haop ([^`]+)`", then)) for routine, then in rows]
-    assert table == [difference.value for difference in Difference]
+    assert table == [difference.value for difference in differences]
 
 
 @pytest.mark.quick
-def test_each_difference_is_met_by_a_routine():
-    assert set(re.findall(r"Difference\.(\w+)", ROUTINES)) == set(Difference.__members__)
+@pytest.mark.parametrize("table", [Difference, ProtectedDifference])
+def test_each_difference_is_met_by_a_routine(table):
+    assert set(re.findall(rf"\b{table.__name__}\.(\w+)", ROUTINES)) == set(table.__members__)
+
+
+@pytest.mark.quick
+def test_eight_consecutive_seeds_take_the_protected_twin_through_every_routine():
+    tables = (actions.CONTAINER_ACTIONS, actions.ROUTINES, actions.QUERIES, actions.COMMANDS, actions.BOOTS)
+    wanted = set(actions.CRASHES).union(*tables)
+    for first in range(40):
+        taken = {name for seed in range(first, first + 8) for step in histories.dealt(seed).steps for name in step}
+        assert wanted - taken == set(actions.PROTECTED_LEFT_OUT)
 
 
 @pytest.mark.quick

@@ -1,1 +1,1 @@
-"""A generator of histories for two copies of a stack, one plain and one adopted."""
+"""A generator of histories for copies of a stack: a plain, an adopted and a protected one."""

@@ -1,9 +1,9 @@
 """What an owner does to a stack. test_twins.py compares these tables with the references of the programs.
 
-An action is a script for `Twin.run`, or a function of a twin. It must succeed on both twins.
+An action is a script for `Twin.run`, or a function of a twin. It must succeed on all twins.
 """
 
-from tests.journeys.twins import routines
+from tests.journeys.twins import administration, edits, moves, routines
 from tests.journeys.twins.routines import UP
 from tests.journeys.twins.stack import COMPOSE_FILE
 
@@ -13,7 +13,7 @@ _ON_LATEST_IMAGES = f"{UP}; until sql 'SELECT 1'; do sleep 0.5; done"
 # Docker calls a container that was paused unhealthy until its next check, and `up` would fail.
 _AFTER_PAUSE = "while compose ps db | grep unhealthy; do sleep 0.5; done"
 
-# They leave the stack running, and print the same on both twins.
+# They leave the stack running, and print the same on all twins.
 QUERIES = {
     "config": "compose config --quiet; compose config --services | sort",
     "ps": "compose ps --all --format '{{.Service}} {{.State}}'",
@@ -26,7 +26,7 @@ QUERIES = {
     "exec-user": f"compose exec -T --user postgres db psql -U $role -d $database {_ROWS}",
     "exec-shell": """db sh -c 'psql -U "${POSTGRES_USER:-postgres}" -d postgres -Atc "SELECT current_user"'""",
     "published-port": f"""docker run --rm --network host --env PGPASSWORD=$password application:1 \
-        psql -h 127.0.0.1 -U $role -d $database {_ROWS}""",
+        psql -h 127.0.0.1 -p "$(compose port db 5432 | cut -d : -f 2)" -U $role -d $database {_ROWS}""",
     "psql": f"db psql -U $role $database {_ROWS}",
     "pg_isready": "db pg_isready --quiet; db pg_isready --quiet -h localhost -U $role",
     "pg_config": "db pg_config --version",
@@ -179,9 +179,77 @@ UPS = {
         ${compose/-f /-f $folder/} --project-directory $folder --env-file $folder/.env --profile '*' up --detach""",
 }
 
-TABLES = (QUERIES, COMMANDS, ROUTINES, STOPS, REMOVALS, PRUNES, IMAGES, BOOTS, VOLUME_PRUNES, CRASHES, STARTS, UPS)
-ACTIONS = {name: action for table in TABLES for name, action in table.items()}
+# They are drawn only for the protected twin: the adopted one fails at many. They print the same on all twins.
+CONTAINER_ROUTINES = {
+    "publish-later": edits.publish_port_later,
+    "change-port": edits.change_port,
+    "open-port": edits.open_port_to_other_machines,
+    "mount-sockets": edits.mount_socket_folder,
+    "mount-import": edits.mount_folder_for_copy,
+    "mount-settings": edits.mount_postgresql_conf,
+    "command-option": edits.add_option_to_command,
+    "memory": edits.set_memory_sizes,
+    "time-zone": edits.set_time_zone,
+    "same-tag": edits.rebuild_under_same_tag,
+    "extension": edits.build_image_with_extension,
+    "reformat": edits.reformat_yaml,
+    "alter-system": administration.alter_system_then_crash,
+    "unlogged": administration.change_setting_with_unlogged_table,
+    "short-timeouts": administration.set_short_timeouts,
+    "read-only": administration.set_read_only,
+    "restart-all": "all=$(docker ps --quiet); docker stop $all >&2; docker start $all >&2",
+    "volumes-from": moves.copy_data_from_container,
+    "git-clone": moves.clone_and_start,
+    "move-by-tar": moves.move_within_machine,
+    "new-machine": moves.move_to_new_machine,
+}
+# Likewise; they leave the stack running.
+CONTAINER_QUERIES = {
+    "network-connect": f"""
+        docker network create tools >&2; docker network connect --alias shop tools $project-db-1
+        docker run --rm --network tools --env PGPASSWORD=$password application:1 psql -h shop -U $role $database {_ROWS}
+        docker network disconnect tools $project-db-1; docker network rm tools""",
+    "logged-queries": administration.find_queries_in_log,
+    "client-addr": """
+        address=$(sql 'SELECT client_addr FROM pg_stat_activity WHERE pid = pg_backend_pid()')
+        docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $project-app-1 |
+            grep -cxF $address""",
+    "copy-file": """
+        admin "COPY orders (note) TO '/tmp/out'"; compose cp db:/tmp/out ~/rows; compose cp ~/rows db:/tmp/in
+        admin 'CREATE TEMPORARY TABLE copied (note text)' "COPY copied FROM '/tmp/in'" 'TABLE copied'""",
+    "dblink": """
+        admin 'CREATE EXTENSION dblink' \
+            "SELECT * FROM dblink('dbname=$database user=$role', 'SELECT note FROM orders') AS remote (note text)" \
+            'DROP EXTENSION dblink'""",
+    "su": f'''db su - postgres -c "$(db sh -c 'command -v psql') -w -U $role $database {_ROWS}"''',
+    "parallel-restore": f"""
+        db pg_dump -U $role --format custom $database > ~/dump; compose cp ~/dump db:/tmp/dump
+        db createdb -U $role parallel; db pg_restore -U $role --jobs 2 --dbname parallel --exit-on-error /tmp/dump
+        db psql -U $role parallel {_ROWS}""",
+    "copy-database": f"""
+        db psql -U $superuser -d template1 -v ON_ERROR_STOP=1 -c "CREATE DATABASE duplicate TEMPLATE $database" \
+            -c "ALTER DATABASE $database RENAME TO former" -c "ALTER DATABASE duplicate RENAME TO $database" \
+            -c "ALTER DATABASE $database OWNER TO $role" -c 'DROP DATABASE former'
+        db psql -U $role $database {_ROWS}""",
+    "second-application": """
+        admin "CREATE ROLE wiki LOGIN PASSWORD 'of-the-wiki'" 'CREATE DATABASE wiki OWNER wiki'
+        compose run --rm -T --no-deps --env PGPASSWORD=of-the-wiki app \
+            psql -U wiki -d wiki -c 'CREATE TABLE pages AS SELECT current_user::text'""",
+    "terminate-backends": """
+        admin 'SELECT bool_or(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid()'""",
+}
+# Likewise; they come last in a history, because other actions need the published port and the name `db`.
+LAST_ROUTINES = {"private-network": edits.move_to_private_network, "rename-service": edits.rename_service}
 
+TABLES = (QUERIES, COMMANDS, ROUTINES, STOPS, REMOVALS, PRUNES, IMAGES, BOOTS, VOLUME_PRUNES, CRASHES, STARTS, UPS)
+CONTAINER_ACTIONS = CONTAINER_ROUTINES | CONTAINER_QUERIES | LAST_ROUTINES
+ACTIONS = {name: action for table in (*TABLES, CONTAINER_ACTIONS) for name, action in table.items()}
+
+PROTECTED_LEFT_OUT = {
+    "haop-down": "turns haop off, so no WAL can arrive",
+    "stop-all": "leaves haop's containers stopped; `restart-all` starts them again",
+    "crash-service": "is the same as `crash-server`",
+}
 SUBCOMMANDS_LEFT_OUT = {
     "attach": "shows what `logs` shows, and passes on the signals that `kill` sends",
     "bridge": "converts the files for Kubernetes, with images from the internet",

@@ -1,71 +1,94 @@
-"""Takes both twins through a history. The plain one is the oracle."""
+"""Takes the twins through a history. The plain one is the oracle."""
 
+import difflib
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from operator import methodcaller
 
-from tests.journeys.twins import actions, hosts, routines
+from tests.journeys.twins import actions, hosts
 from tests.journeys.twins.histories import History, Step
+from tests.journeys.twins.protected import ProtectedTwin
 from tests.journeys.twins.twin import Twin
 
 
-def compare(history: History) -> None:
-    with hosts.pair(history.stack.engine) as (first, second):
-        Comparison(history, Twin("plain", first, history.stack), Twin("adopted", second, history.stack)).run()
+def compare(history: History, *sides: type[Twin]) -> None:
+    """Take a plain twin, and one of each of these kinds, through the history."""
+    with hosts.prepared(1 + len(sides), history.stack.engine) as made:
+        Comparison(history, [side(host, history.stack) for side, host in zip((Twin, *sides), made, strict=True)]).run()
 
 
 class Comparison:
-    def __init__(self, history: History, plain: Twin, adopted: Twin) -> None:
-        self.history, self.plain, self.adopted = history, plain, adopted
+    def __init__(self, history: History, twins: Sequence[Twin]) -> None:
+        self.history, self.twins = history, twins
+        self.plain, *self.others = twins
 
     def run(self) -> None:
         self._say(f"HAOP_TWINS={self.history}")
-        with self._timed("install and adopt"):
-            self._on_both(Twin.install)
-            self.adopted.adopt()
-            self._check("adopted")
+        with self._timed("install, and add haop"):
+            self._on_all(Twin.install)
+            self._on_all(methodcaller("add_haop"))
+            self._check("with haop")
         for number, step in enumerate(self.history.steps, 1):
             with self._timed(f"{number}. {'+'.join(step)}"):
                 self._same(_take, step)
                 self._check(f"step {number}")
-        with self._timed("failover"):
-            routines.fail_over(self.adopted)
-            self._check("failover")
-            self.adopted.restore_haops_folder()
-            self.adopted.eventually("haop status")
+        with self._timed("disaster"):
+            self._compare_dumps()
+            self._on_all(methodcaller("survive_disaster", self.history.seed))
+            self._check("after the disaster")
+            self._compare_dumps()
+            for twin in self.others:
+                twin.restore_haops_folder()
+                twin.eventually("haop status")
 
     def _check(self, note: str) -> None:
-        self._on_both(Twin.write, note)
+        self._on_all(Twin.write, note)
         assert note in self._same(Twin.rows)
-        self.adopted.await_protection()
+        for twin in self.others:
+            twin.await_protection()
 
-    def _same(self, function, *arguments):
-        expected, found = self._on_both(function, *arguments)
-        assert found == expected, f"the plain twin has {expected}\nthe adopted one {found}"
-        return found
+    def _compare_dumps(self) -> None:
+        for twin in self.others:
+            if isinstance(twin, ProtectedTwin):
+                _assert_same(self.plain.dump(), twin.dump(), twin)
 
-    def _on_both(self, function, *arguments) -> list:
-        """At the same time. A failure of the plain twin comes first: it is a fault of the generator."""
+    def _same(self, function, *arguments) -> list[str]:
+        expected, *results = self._on_all(function, *arguments)
+        for twin, found in zip(self.others, results, strict=True):
+            _assert_same(expected, found, twin)
+        return expected
+
+    def _on_all(self, function, *arguments) -> list:
+        """Call a function on all twins at once. The plain twin's failure comes first: it is the generator's fault."""
         with ThreadPoolExecutor() as pool:
-            return list(pool.map(lambda twin: function(twin, *arguments), (self.plain, self.adopted)))
+            return list(pool.map(lambda twin: function(twin, *arguments), self.twins))
 
     @contextmanager
     def _timed(self, title: str) -> Iterator[None]:
         begun = time.monotonic()
-        self.adopted.exceptions.clear()
+        for twin in self.others:
+            twin.exceptions.clear()
         try:
             yield
         except Exception as error:
             self._say(f"{time.monotonic() - begun:4.0f} s  {title}: FAILED")
-            error.add_note(f"in {title} of HAOP_TWINS={self.history}\n{self.adopted.diagnosis()}")
+            error.add_note(f"in {title} of HAOP_TWINS={self.history}")
+            for twin in self.others:
+                error.add_note(f"the {twin.name} twin:\n{twin.diagnosis()}")
             raise
-        self._say(f"{time.monotonic() - begun:4.0f} s  {'; '.join((title, *self.adopted.exceptions))}")
+        exceptions = (f"{twin.name}: {', '.join(twin.exceptions)}" for twin in self.others if twin.exceptions)
+        self._say(f"{time.monotonic() - begun:4.0f} s  {'; '.join((title, *exceptions))}")
 
     def _say(self, line: str) -> None:
         """Of a parallel run, pytest shows only the standard error at once."""
         print(f"seed {self.history.seed}: {line}", file=sys.stderr, flush=True)
+
+
+def _assert_same(expected: list[str], found: list[str], twin: Twin) -> None:
+    assert found == expected, "\n".join(difflib.unified_diff(expected, found, "plain", twin.name, lineterm=""))
 
 
 def _take(twin: Twin, step: Step) -> list[str]:
@@ -74,6 +97,6 @@ def _take(twin: Twin, step: Step) -> list[str]:
     for name in step:
         action = actions.ACTIONS[name]
         output = twin.run(action) if isinstance(action, str) else action(twin)
-        if name in actions.QUERIES:
-            answers.append(output)
+        if name in actions.QUERIES | actions.CONTAINER_ACTIONS:
+            answers.append(f"{name}: {output}")
     return answers

@@ -1,9 +1,16 @@
-"""Where an adopted stack differs on purpose. Only these allow a command of haop, or another result."""
+"""Where a stack with haop differs on purpose. Only these allow a command of haop, or another result."""
 
 from enum import Enum
 
 
-class Difference(Enum):
+class Row(Enum):
+    """A routine, and the commands of haop that it needs."""
+
+    def __init__(self, routine: str, *commands: str) -> None:
+        self.routine, self.commands = routine, commands
+
+
+class Difference(Row):
     """The rows of "Your routines" in docs/adopt.md: the first cell, and the commands of haop in the second."""
 
     CLUSTER_STOPPED = ("run `haop down`, or stop haop's own containers", "up")
@@ -17,5 +24,9 @@ class Difference(Enum):
     COPY_PUT_BACK = ("put a copy of the volume back", "adopt --use-files")
     DATA_DIRECTORY = ("use the data directory in `db`, as `pg_ctl` does",)
 
-    def __init__(self, routine: str, *commands: str) -> None:
-        self.routine, self.commands = routine, commands
+
+class ProtectedDifference(Row):
+    """The rows of "Your routines" in docs/protect.md. Any other difference from a plain container is a defect."""
+
+    OTHER_DATA = ("You start the container on other data.", "restore --latest", "protect --accept-data")
+    ALL_DUMPED = ("You run `pg_dumpall`.",)

@@ -1,6 +1,7 @@
 """Draws a history from a seed, or reads it from its name."""
 
 import random
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from tests.journeys.twins import actions, stack
@@ -8,6 +9,7 @@ from tests.journeys.twins.stack import DIMENSIONS, Stack
 
 # Names of actions. The plain twin works after the last one, so there is something to compare after every step.
 Step = tuple[str, ...]
+_HANDS = 8  # so many consecutive seeds share all routines among them
 
 
 @dataclass(frozen=True)
@@ -22,18 +24,41 @@ class History:
 
 
 def drawn(seed: int) -> History:
-    """Ten steps."""
+    """Return a history of ten steps for the adopted twin."""
     chance, chosen = random.Random(seed), stack.drawn(seed)
     steps = [
         *(_outage(chance, chosen) for _ in range(3)),
         *((name,) for name in chance.sample([*actions.ROUTINES], 3)),
         tuple(chance.sample([*actions.QUERIES, *actions.COMMANDS], 6)),
-        (chance.choice([*actions.PRUNES, *actions.VOLUME_PRUNES, *actions.IMAGES]), chance.choice([*actions.UPS])),
+        _housekeeping(chance),
         (chance.choice([*actions.BOOTS]),),
         (chance.choice([*actions.CRASHES]),),
     ]
     chance.shuffle(steps)
     return History(seed, chosen, tuple(steps))
+
+
+def dealt(seed: int) -> History:
+    """Return a history for the protected twin: an eighth of all routines in random order, an outage, and a prune."""
+    chance, chosen = random.Random(seed), stack.drawn(seed)
+
+    def hand(*tables: dict) -> list[str]:
+        deck = [name for table in tables for name in table if name not in actions.PROTECTED_LEFT_OUT]
+        return deck[seed % _HANDS :: _HANDS]
+
+    routines = hand(actions.LAST_ROUTINES, actions.CONTAINER_ROUTINES, actions.ROUTINES, actions.BOOTS, actions.CRASHES)
+    steps = [
+        *((name,) for name in routines),
+        tuple(hand(actions.QUERIES, actions.COMMANDS, actions.CONTAINER_QUERIES)),
+        _outage(chance, chosen),
+        _housekeeping(chance),
+    ]
+    chance.shuffle(steps)
+    return History(seed, chosen, tuple(sorted(steps, key=lambda step: step[0] in actions.LAST_ROUTINES)))
+
+
+def _housekeeping(chance: random.Random) -> Step:
+    return chance.choice([*actions.PRUNES, *actions.VOLUME_PRUNES, *actions.IMAGES]), chance.choice([*actions.UPS])
 
 
 def _outage(chance: random.Random, chosen: Stack) -> Step:
@@ -53,7 +78,7 @@ def _outage(chance: random.Random, chosen: Stack) -> Step:
     return (stop, *meanwhile, chance.choice(starts))
 
 
-def named(text: str) -> list[History]:
+def named(text: str, draw: Callable[[int], History] = drawn) -> list[History]:
     """Histories by seeds or ranges of seeds. After a colon come values of the stack, and steps to take instead.
 
     >>> [history.seed for history in named("3 7-9")]
@@ -66,7 +91,7 @@ def named(text: str) -> list[History]:
     for name in text.split():
         seeds, _, choices = name.partition(":")
         first, _, last = seeds.partition("-")
-        found += [_with(drawn(seed), choices) for seed in range(int(first), int(last or first) + 1)]
+        found += [_with(draw(seed), choices) for seed in range(int(first), int(last or first) + 1)]
     return found
 
 

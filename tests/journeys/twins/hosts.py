@@ -37,10 +37,10 @@ _COMMAND_SECONDS = 400
 
 
 @contextmanager
-def pair(engine: str) -> Iterator[list[lab.Host]]:
-    """Two hosts that are off. They have pulled their images, and can pull them again."""
+def prepared(count: int, engine: str) -> Iterator[list[lab.Host]]:
+    """Yield hosts that are off. They have pulled their images, and can pull them again."""
     _fill_cache()
-    with lab.empty_hosts(2, _DOCKERD[engine]) as made:
+    with lab.empty_hosts(count, _DOCKERD[engine]) as made:
         for host in made:
             lab.copy_disk(_CACHE / engine, host.folder)
         yield made

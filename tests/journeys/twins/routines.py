@@ -1,11 +1,13 @@
 """The actions that need more than a script: faults, edits, and those with a deliberate difference."""
 
 from tests.journeys.twins import hosts
-from tests.journeys.twins.differences import Difference
+from tests.journeys.twins.differences import Difference, ProtectedDifference
+from tests.journeys.twins.protected import ProtectedTwin
 from tests.journeys.twins.stack import COMPOSE_FILE, UNTRACKED
-from tests.journeys.twins.twin import CLUSTER, Twin
+from tests.journeys.twins.twin import Twin
 
 UP = "compose up --detach"
+OTHER_PORT = f"sed -i -E 's/:[0-9]+:5432/:15432:5432/' {COMPOSE_FILE}"
 
 
 def reboot(twin: Twin) -> None:
@@ -76,6 +78,9 @@ def dump_all_and_reload(twin: Twin) -> str:
         if twin.stack.superuser != "postgres":
             own.append('role "postgres"')  # haop has created it
         errors = [line for line in errors if not any(name in line for name in own)]
+    if twin.differs(ProtectedDifference.ALL_DUMPED):
+        errors = [line for line in errors if '"haop_' not in line]
+        errors.remove("ERROR:  cannot drop a template database")  # haop's, which the message does not name
     return "\n".join(errors)
 
 
@@ -100,6 +105,8 @@ def down_with_volumes(twin: Twin) -> None:
     if twin.stack.data == "volume" and twin.differs(Difference.VOLUMES_REMOVED):
         assert twin.rows() == before
         twin.remedy(Difference.VOLUMES_REMOVED, "adopt --afresh")
+    if twin.stack.data == "volume":
+        twin.remedy(ProtectedDifference.OTHER_DATA, "protect --accept-data")
 
 
 def git_checkout(twin: Twin) -> None:
@@ -146,6 +153,8 @@ def rename(twin: Twin) -> None:
             twin.eventually("compose logs db | grep 'run haop up'")
     twin.remedy(Difference.RENAMED, "up")
     twin.run(UP)
+    if twin.stack.data == "bind" and isinstance(twin, ProtectedTwin):
+        twin.follow_renamed_project()
 
 
 def second_project(twin: Twin) -> None:
@@ -153,7 +162,7 @@ def second_project(twin: Twin) -> None:
     staging = "cd ~/staging; project=staging; compose+=' --project-name staging'"
     twin.run(f"""
         mkdir ~/staging; tar --create --exclude ./pg . | tar --extract --directory ~/staging
-        {staging}; sed -i s/:5432:/:15432:/ {COMPOSE_FILE}; {UP} db; {UP} --no-deps app""")
+        {staging}; {OTHER_PORT}; {UP} db; {UP} --no-deps app""")
     empty = f"{staging}; sql 'DELETE FROM orders'"
     if twin.differs(Difference.SECOND_PROJECT):
         twin.eventually(f"{staging}; compose logs db | grep 'second project'")
@@ -171,6 +180,8 @@ def cold_copy_and_its_restore(twin: Twin) -> None:
         twin.remedy(Difference.VOLUME_COPIED, "up")
     twin.run(UP)
     twin.write("after the copy")
+    if isinstance(twin, ProtectedTwin):
+        twin.await_protection()  # else the copy might lack no archived WAL
     _stop_for_a_copy(twin)
     if twin.stack.data == "bind":
         twin.run("rm -r pg; mkdir pg")
@@ -180,6 +191,7 @@ def cold_copy_and_its_restore(twin: Twin) -> None:
         twin.eventually("compose logs db | grep 'haop adopt --use-files'")
     twin.remedy(Difference.COPY_PUT_BACK, "adopt --use-files")
     twin.run(UP)
+    twin.remedy(ProtectedDifference.OTHER_DATA, "protect --accept-data")
 
 
 def _stop_for_a_copy(twin: Twin) -> None:
@@ -202,10 +214,3 @@ def reload_by_signal(twin: Twin) -> None:
     twin.run("compose kill --signal USR1 db; compose kill --signal HUP db; sql 'SELECT 1'")
     twin.eventually(f"""sql "SELECT pg_conf_load_time() > '{before}'" | grep t""")
     twin.run("compose stop; compose start")
-
-
-def fail_over(twin: Twin) -> None:
-    """The end of each history, for the adopted twin."""
-    old = twin.primary()
-    twin.run(f"docker kill {CLUSTER}-{old}-1")
-    assert twin.primary() != old, "the primary was restarted, and no standby promoted"

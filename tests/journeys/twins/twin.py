@@ -1,6 +1,6 @@
 """One copy of the stack on its host: the owner's shell, and what the application sees."""
 
-import json
+import re
 import shlex
 import subprocess
 
@@ -8,22 +8,24 @@ from haop.errors import DeadlineExceeded
 from haop.system.waiting import wait_until
 from tests.hosts import lab
 from tests.journeys.twins import hosts
-from tests.journeys.twins.differences import Difference
+from tests.journeys.twins.differences import Row
 from tests.journeys.twins.stack import Stack
 
 CLUSTER = "shop-ha"
-_RECOVERY_SECONDS = 120
-_DEGRADED = 3  # an exit code of haop
+RECOVERY_SECONDS = 120
 
 
 class Twin:
-    """It observes without haop's commands: even `haop status` might repair something."""
+    """The plain twin. Its subclasses observe without haop's commands: even `haop status` might repair something."""
 
-    def __init__(self, name: str, host: lab.Host, stack: Stack) -> None:
-        self.name, self.host, self.stack = name, host, stack
+    name = "plain"
+    differences: tuple[Row, ...] = ()
+
+    def __init__(self, host: lab.Host, stack: Stack) -> None:
+        self.host, self.stack = host, stack
         self.project, self.folder = "shop", host.folder / "shop"
         self.password = "first-password"
-        self.is_adopted = False
+        self.service = "db"
         self.exceptions: list[str] = []
 
     def install(self) -> None:
@@ -38,12 +40,14 @@ class Twin:
             ./start.sh""")
         self.write("installed")
 
-    def adopt(self) -> None:
-        option = "--stop-with-stack" if self.stack.stop_with_stack == "yes" else "--no-stop-with-stack"
-        self.run(f"haop adopt db --yes {option}")
-        self.is_adopted = True
-        if self.stack.primary != "db1":
-            self.run("haop switchover --yes")
+    def add_haop(self) -> None:
+        """Adopt or protect the installed stack."""
+
+    def await_protection(self) -> None:
+        """Wait until haop protects the latest write."""
+
+    def survive_disaster(self, seed: int) -> None:
+        """End a history with the failure from which haop protects this twin."""
 
     def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
         """Run a script in the stack's folder, with these variables and functions."""
@@ -55,6 +59,8 @@ class Twin:
             compose() {{ $compose "$@"; }}
             db() {{ compose exec -T db "$@"; }}
             sql() {{ docker exec --env PGPASSWORD=$password $project-app-1 psql -XAtqw -c "$1"; }}
+            admin() {{ docker exec $project-{self.service}-1 psql -XAtq -v ON_ERROR_STOP=1 "${{@/#/--command=}}" \\
+                -U $superuser -d $database; }}
             haop() {{ "$PYTHON" -m haop "$@"; }}
         """
         return hosts.shell(self.host, stack.engine, preamble + script)
@@ -74,7 +80,7 @@ class Twin:
             return attempts[-1].returncode == 0
 
         try:
-            wait_until(succeeds, deadline=_RECOVERY_SECONDS, pause=0.7, waiting_for=script)
+            wait_until(succeeds, deadline=RECOVERY_SECONDS, pause=0.7, waiting_for=script)
         except DeadlineExceeded:
             raise AssertionError(self._failure(script, attempts[-1])) from None
         return attempts[-1].stdout.strip()
@@ -89,25 +95,33 @@ class Twin:
         """Without their numbers: a sequence skips some after a crash."""
         return self.eventually("sql 'SELECT note FROM orders ORDER BY id'").splitlines()
 
-    def differs(self, difference: Difference) -> bool:
-        """Whether this is the adopted twin. The step's line then names the difference."""
-        if self.is_adopted:
-            self.exceptions.append(difference.name)
-        return self.is_adopted
+    def dump(self) -> list[str]:
+        """Return the lines of `pg_dumpall`, without comments, random keys, and the numbers from sequences."""
+        text = self.run(f"docker exec {self.server()} pg_dumpall -U $superuser --no-role-passwords")
+        text = re.sub(r"(?m)^(\d+\t|(--|\\(un)?restrict |SELECT pg_catalog.setval).*)", "", self._owners_part(text))
+        return [*filter(None, text.splitlines())]
 
-    def remedy(self, difference: Difference, command: str) -> None:
-        """Run the command of haop that the manual names for this difference; the plain twin needs none."""
+    def _owners_part(self, dump: str) -> str:
+        return dump
+
+    def differs(self, difference: Row) -> bool:
+        """Return whether this twin has the difference. The step's line then names the difference."""
+        if difference in self.differences:
+            self.exceptions.append(difference.name)
+        return difference in self.differences
+
+    def remedy(self, difference: Row, command: str) -> None:
+        """Run the command of haop that the manual names for a difference, if this twin has that difference."""
         assert command in difference.commands
-        if not self.is_adopted:
-            return
-        if difference is not Difference.LINES_LOST:
-            self.restore_haops_folder()
-        self.exceptions.append(f"haop {command}")
-        expected = 0
-        if command == "up" and not self.run("compose ps --all --quiet"):
-            expected = _DEGRADED  # it leaves the start of a stack that is down to its owner
-        done = self.attempt(script := f"haop {command} --yes")
-        assert done.returncode == expected, self._failure(script, done)
+        if difference in self.differences:
+            expected = self._prepare_remedy(difference, command)
+            self.exceptions.append(f"haop {command}")
+            done = self.attempt(script := f"haop {command} --yes")
+            assert done.returncode == expected, self._failure(script, done)
+
+    def _prepare_remedy(self, difference: Row, command: str) -> int:
+        """Bring about the state in which the owner runs a command of haop; return the expected exit code."""
+        raise NotImplementedError
 
     def restore_haops_folder(self) -> None:
         """haop's commands need it after a `git clean`; the application does not."""
@@ -115,23 +129,9 @@ class Twin:
             self.exceptions.append("haop join")
             self.run(f"haop join {CLUSTER}")
 
-    def primary(self) -> str:
-        return self.eventually("sql 'SHOW cluster_name'")
-
     def server(self) -> str:
-        """The container whose PostgreSQL takes the writes."""
-        return f"{CLUSTER}-{self.primary()}-1" if self.is_adopted else f"{self.project}-db-1"
-
-    def await_protection(self) -> None:
-        """Wait until the standby streams, and the guard watches the primary."""
-        query = "SELECT current_setting('cluster_name') FROM pg_stat_replication WHERE application_name ~ '^db[12]$'"
-        primary = self.eventually(f'sql "{query}" | grep db')
-
-        def watches() -> bool:
-            state = json.loads(self.attempt("cat /var/lib/haop/*/guard/state.json").stdout or "{}")
-            return (state.get("doing"), state.get("primary")) == ("watches", primary)
-
-        wait_until(watches, deadline=_RECOVERY_SECONDS, pause=0.3, waiting_for=f"the guard to watch {primary}")
+        """Return the container whose PostgreSQL takes the writes."""
+        return f"{self.project}-{self.service}-1"
 
     def diagnosis(self) -> str:
         if not self.host.is_on:

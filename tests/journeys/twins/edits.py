@@ -1,0 +1,144 @@
+"""The owner's edits of the database's service. Each checks its effect, and stays for the rest of the history."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import psycopg
+import yaml
+
+from tests.journeys.twins.routines import UP
+from tests.journeys.twins.stack import COMPOSE_FILE
+from tests.journeys.twins.twin import CLUSTER, Twin
+
+_FROM_HOST = "docker run --rm --network host --env PGPASSWORD=$password"
+_COUNT = "application:1 psql -U $role -d $database -XAtc 'SELECT count(*) FROM orders'"
+
+
+def publish_port_later(twin: Twin) -> str:
+    with _edited_service(twin) as service:
+        del service["ports"]
+    twin.write("without a port")
+    twin.await_protection()
+    return _publish_on_loopback(twin, 5432)
+
+
+def change_port(twin: Twin) -> str:
+    return _publish_on_loopback(twin, 23432)
+
+
+def _publish_on_loopback(twin: Twin, port: int) -> str:
+    with _edited_service(twin) as service:
+        service["ports"] = [f"127.0.0.1:{port}:5432"]
+    return twin.run(f"{_FROM_HOST} {_COUNT} -h 127.0.0.1 -p {port}")
+
+
+def open_port_to_other_machines(twin: Twin) -> None:
+    """Publish the port on every address of the twin's host, which only this machine can reach."""
+    with _edited_service(twin) as service:
+        service["ports"] = ["0.0.0.0:23433:5432"]
+    address = f"postgresql://{twin.stack.role}@{twin.host.address}:23433/{twin.stack.database}?connect_timeout=30"
+    with psycopg.connect(address, password=twin.password) as session:
+        assert session.execute("SELECT host(inet_client_addr())").fetchall() == [(twin.host.gateway,)]
+
+
+def mount_socket_folder(twin: Twin) -> str:
+    with _edited_service(twin) as service:
+        service["volumes"].append("~/sockets-${COMPOSE_PROJECT_NAME}:/var/run/postgresql")
+    return twin.run(f"{_FROM_HOST} --volume ~/sockets-$project:/sockets {_COUNT} -h /sockets")
+
+
+def mount_folder_for_copy(twin: Twin) -> None:
+    twin.run("mkdir import; echo imported > import/orders.csv")
+    with _edited_service(twin) as service:
+        service["volumes"].append("./import:/import:ro")
+    twin.run('''admin "COPY orders (note) FROM '/import/orders.csv'"''')
+
+
+def mount_postgresql_conf(twin: Twin) -> None:
+    (twin.folder / "postgresql.conf").write_text("listen_addresses = '*'\nmax_worker_processes = 12\n")
+    with _edited_service(twin) as service:
+        service["volumes"].append("./postgresql.conf:/etc/postgresql.conf:ro")
+        service["command"] += " -c config_file=/etc/postgresql.conf"
+    assert twin.run("sql 'SHOW max_worker_processes'") == "12"
+
+
+def add_option_to_command(twin: Twin) -> None:
+    """Raise a setting that a recovery needs too, and that is in no file of a backup."""
+    with _edited_service(twin) as service:
+        service["command"] += " -c max_connections=150"
+    assert twin.run("sql 'SHOW max_connections'") == "150"
+
+
+def set_memory_sizes(twin: Twin) -> None:
+    with _edited_service(twin) as service:
+        service.update(shm_size="128m", mem_limit="512m")
+    sizes = twin.run("docker inspect --format '{{.HostConfig.ShmSize}} {{.HostConfig.Memory}}' " + twin.server())
+    assert sizes == f"{128 * 2**20} {512 * 2**20}"
+
+
+def set_time_zone(twin: Twin) -> str:
+    with _edited_service(twin) as service:
+        service["environment"]["TZ"] = "America/Bogota"
+    return twin.run("db date +%z; sql 'SHOW timezone'")
+
+
+def rebuild_under_same_tag(twin: Twin) -> None:
+    twin.run(f"""
+        mkdir ~/patched; echo patched > ~/patched/patch
+        printf 'FROM {twin.stack.image}\\nCOPY patch /patch\\n' > ~/patched/Dockerfile
+        docker build --tag {twin.stack.image} ~/patched
+        {UP} --build
+        docker image prune --force""")
+    assert twin.eventually('''admin "SELECT pg_read_file('/patch')"''') == "patched"
+
+
+def build_image_with_extension(twin: Twin) -> None:
+    """Preload a library that the image of the first backup lacks: auto_explain under another name."""
+    (twin.folder / "image").mkdir(exist_ok=True)
+    (twin.folder / "image/extended").write_text(
+        f'FROM {twin.stack.image}\nRUN cd "$(pg_config --pkglibdir)" && cp auto_explain.so added.so\n'
+    )
+    with _edited_service(twin, "--build") as service:
+        service.pop("image", None)
+        service["build"] = {"context": "./image", "dockerfile": "extended"}
+        service["command"] += " -c shared_preload_libraries=added"
+    assert twin.run("sql 'SHOW auto_explain.log_format'") == "text"
+
+
+def reformat_yaml(twin: Twin) -> None:
+    """Rewrite each YAML file that Git does not ignore, as prettier or yq do: another indentation, and no comments."""
+    for name in twin.run("git ls-files --cached --others --exclude-standard '*.yml' '*.yaml'").splitlines():
+        file = twin.folder / name
+        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()), indent=4, sort_keys=False))
+    twin.run(UP)
+
+
+def move_to_private_network(twin: Twin) -> None:
+    with _edited_file(twin) as document:
+        document["networks"] = {"private": {"internal": True}}
+        document["services"]["db"].update(networks=["private"], ports=[])
+        document["services"]["app"]["networks"] = ["default", "private"]
+    members = twin.run("docker ps --filter network=${project}_default --format '{{.Names}}'")
+    assert members == f"{twin.project}-app-1"
+
+
+def rename_service(twin: Twin) -> None:
+    twin.service = "store"
+    twin.run(f"sed -i 's/\\bdb\\b/{twin.service}/' ./*.yml; {UP} --remove-orphans")
+
+
+@contextmanager
+def _edited_service(twin: Twin, option: str = "") -> Iterator[dict]:
+    with _edited_file(twin, option) as document:
+        yield document["services"]["db"]
+
+
+@contextmanager
+def _edited_file(twin: Twin, option: str = "") -> Iterator[dict]:
+    """Yield the Compose file's content; then apply it, and commit it so that `git clean` keeps the mounted files."""
+    file = twin.folder / COMPOSE_FILE
+    document = yaml.safe_load(file.read_text())
+    yield document
+    file.write_text(yaml.safe_dump(document, sort_keys=False))
+    twin.run(f"git add --all . ':!{CLUSTER}'; git commit --allow-empty --message Edit; {UP} {option}")
+    twin.eventually("sql 'SELECT 1'")
