@@ -39,10 +39,10 @@ class _Locks:
 
     def take(self) -> None:
         self.opened.enter_context(locks.hold_project(self.project, self.command))
+        if self.project.records == self.project.dot_haop:
+            migration.move_records(self.project)  # removes the links to a lost machine's state directory
         try:
             if self.holds_guard:
-                if self.project.records == self.project.dot_haop:
-                    migration.move_records(self.project)  # removes the links to a lost machine's state directory
                 self.opened.enter_context(guard_hold.hold_until_primary(self.project))
             else:
                 guard_hold.await_action(self.project)  # a plan made during a failover would be outdated at once

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from haop.cluster import command_lock
 from haop.errors import Refused
 from haop.operations import desired_configuration
 from haop.operations.init import write_project
@@ -176,6 +177,14 @@ def test_records_of_a_backup_are_set_aside(started):
     migration.migrate_if_needed(project)
     assert ((project.records / "guard" / "pause.json").exists(), moved.departure(project)) == (False, None)
     assert len([*project.dot_haop.glob("stale-*/guard/pause.json")]) == 1
+
+
+@pytest.mark.parametrize("replacing", [False, True])
+def test_command_takes_its_locks_in_a_folder_from_another_machine(started, replacing):
+    root = started("shop")
+    shutil.rmtree(directory.ROOT)
+    with command_lock.held(project := load(root), None, "up", replacing=replacing):
+        assert directory.linked_from(project.dot_haop) is None
 
 
 def test_older_copy_does_not_hide_the_move_that_0_3_0_has_recorded(started, folder):
