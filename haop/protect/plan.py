@@ -12,16 +12,19 @@ from haop.adoption.plan import default_name
 from haop.application import compose_project
 from haop.backup import folder as repository_folder
 from haop.backup.layout import IDENTIFIER
+from haop.backup.service import BackupService
+from haop.cluster import Cluster
 from haop.docker import helpers, volumes
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.errors import Refused
 from haop.model.authentication import ADMIN
-from haop.model.config.container import ContainerSpec
+from haop.model.config.container import NODE, ContainerSpec
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.deployment import CONTAINER
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
+from haop.model.service import State
 from haop.model.settings import ARCHIVE
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
 from haop.project import loading, location
@@ -72,7 +75,7 @@ def selector(found: OldContainer) -> ContainerSpec:
     )
 
 
-def project_folder(found: OldContainer, base: Path, name: str | None) -> Path:
+def project_folder(found: OldContainer, base: Path, name: str | None, backup: str | None) -> Path:
     """Return the folder that protects the container, or will. Within a protected project, that is the one."""
     if name:
         return base.resolve() / name
@@ -81,7 +84,21 @@ def project_folder(found: OldContainer, base: Path, name: str | None) -> Path:
     for folder in location.protected_projects(base.resolve()):
         if protects(folder, found):
             return folder
-    return base.resolve() / default_name(found)
+    orphaned = [
+        each for each in location.protected_projects(base.resolve()) if _may_be_renamed(each, found, base, backup)
+    ]
+    return orphaned[0] if len(orphaned) == 1 else base.resolve() / default_name(found)
+
+
+def _may_be_renamed(folder: Path, found: OldContainer, base: Path, backup: str | None) -> bool:
+    """Return whether a project's container is gone, and may be this one with another name or Compose project."""
+    cluster = Cluster.of(loading.load(folder))
+    wanted = cluster.project.spec.container
+    return (
+        bool(wanted and wanted.service == selector(found).service)
+        and is_repository(BackupService.of(cluster, running=False).archive.repository, base, backup)
+        and cluster.runtime.state(NODE).state is State.ABSENT
+    )
 
 
 def protects(folder: Path, found: OldContainer) -> bool:

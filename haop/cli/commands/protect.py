@@ -77,7 +77,7 @@ def protect(
     base, found = folder(ctx), None
     if container:
         found = plan.find_container(container, base)
-        root = plan.project_folder(found, base, name)
+        root = plan.project_folder(found, base, name, backup)
         if not location.is_project(root):
             if undo or accept_data:
                 raise Refused(
