@@ -19,11 +19,12 @@ from haop.backup.config import Offsite
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config import drills, hosts, sections
-from haop.model.config.container import _OF_CLUSTERS
+from haop.model.config.container import OF_CLUSTERS
 from haop.model.config.databases import password_key
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
 from haop.project import Secrets
+from haop.protect.conversion import SUPERUSER_KEY
 from haop.system.files import shipped
 from haop.web.config import Redis
 
@@ -47,7 +48,7 @@ ENV_HEAD = """
 
 Keep this file secret and out of git, and keep a copy away from the machine. haop refuses it if other users can read
 it. Every value is a string, and `${NAME}` in a value is not expanded. The file may have keys of your own, for
-`[web.environment]`. That of a protected container has no password of `postgres` or of your application.
+`[web.environment]`. That of a protected container needs no password of `postgres` or of your application.
 
 | key | `haop init` writes | meaning |
 |---|---|---|"""
@@ -162,7 +163,7 @@ def page() -> str:
     if differing := (described ^ found.keys()) | (env_keys() ^ SENTENCES["env"].keys()):
         raise LookupError(f"add a sentence to docs/configuration.toml, or remove it: {', '.join(sorted(differing))}")
     own = ", ".join(f"`{name}`" for name in sorted(sections.OWN_PARAMETERS - {"wal_level"}))
-    cluster_keys = ", ".join(f"`{name}`" for name in _OF_CLUSTERS)
+    cluster_keys = ", ".join(f"`{name}`" for name in OF_CLUSTERS)
     lines = [HEAD.rstrip()]
     for table, texts in SENTENCES["tables"].items():
         title = f"[[{table.removesuffix('[]')}]]" if table.endswith("[]") else f"[{table}]"
@@ -232,7 +233,7 @@ def env_keys() -> set[str]:
     """The keys of .env that haop reads; NAME stands for a part that you choose."""
     required = {field.name.upper() for field in fields(Secrets)} - {"VALUES"}
     optional = {ADMIN_KEY, sections.NOTIFY_URLS, sections.HEARTBEAT, f"{sections.SERVER_ENV}NAME", password_key("name")}
-    return required | optional | {key for kind in sidecar_kinds() for key in kind.keys}
+    return required | optional | {SUPERUSER_KEY} | {key for kind in sidecar_kinds() for key in kind.keys}
 
 
 def _env_rows() -> Iterator[str]:

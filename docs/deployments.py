@@ -84,7 +84,9 @@ def main() -> int:
 
 def page() -> str:
     features = (f"| {' | '.join(row)} |" for row in rows())
-    commands = COMMANDS.format(protected=_listed(_WITHOUT_A_CLUSTER - {"protect"}), follower=_listed(_ON_A_FOLLOWER))
+    commands = COMMANDS.format(
+        protected=_listed(_WITHOUT_A_CLUSTER - {"protect", "adopt"}), follower=_listed(_ON_A_FOLLOWER)
+    )
     reasons = (f"| {each.what} | {each.reason} | {each.instead} |" for each in limits.OVER_HOSTS)
     return "\n".join([HEAD, *features, commands, LIMITS, *reasons, FOOT])
 

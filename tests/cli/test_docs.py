@@ -316,12 +316,12 @@ def messages(path: Path) -> Iterator[str]:
 
 def error_in_hint(words: list[str]) -> str | None:
     """The error in a command quoted in a sentence, or None. The sentence may continue after the command."""
-    command, words = command_tree(), [word.rstrip(".") for word in words]
+    command, words = command_tree(), [word.rstrip(".'") for word in words]
     if words[:1] == ["-C"]:
         words = words[2:]
     if not words or words[0] in VERBS or words[0].startswith("NODE"):
         return None
-    while words and hasattr(command, "commands") and not words[0].startswith("-"):
+    while words and hasattr(command, "commands") and not words[0].startswith(("-", "NODE")):
         if words[0] not in command.commands:
             return f"there is no command {words[0]}"
         command, words = command.commands[words[0]], words[1:]
