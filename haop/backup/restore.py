@@ -176,6 +176,8 @@ class ClusterRestore:
         if self._replacing_since is None:
             return "nothing was changed"
         runtime = self._cluster.runtime
+        if not (self._placed or self._cluster.deployment.manages_nodes):
+            return "the restored data are in place, unless a warning says that the restore is cancelled; next: haop up"
         replacing = not runtime.data or runtime.data.replacing(self._plan.node)
         if not (self._placed or replacing):
             return "the cluster still has its data; to start the nodes again: haop up"

@@ -47,6 +47,7 @@ class Swap:
     volume: str  # or a folder of this machine
     path: str  # of the data directory in it
     stamp: str  # names the work folder, and the volume for the old data
+    is_over: bool = False  # the container has the restored data, and only the old ones are left to move
     verifiers: dict[str, str] = field(default_factory=dict, repr=False)  # of the present passwords, by role
 
 

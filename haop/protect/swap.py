@@ -2,7 +2,7 @@
 
 import json
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -58,9 +58,9 @@ def resume(runtime: ContainerRuntime) -> None:
                 f"the folder {swap.volume} is missing", hint=Hint("mount its disk, or create it; then: haop up", "up")
             )
         SWAP.remove(runtime.stack.project)
-    elif _cancel(runtime, swap):
-        _LOG.warning("the interrupted restore is cancelled, and the container has its own data; repeat the restore")
-    else:
+    elif swap.is_over:
+        _keep_old_data(runtime, swap)
+    elif not _cancel(runtime, swap):
         _complete(runtime, swap)
 
 
@@ -74,6 +74,7 @@ def _fill(runtime: ContainerRuntime) -> Swap:
         raise Refused(f"{project.spec.container} does not exist", hint="create it; then repeat this command")
     examined, inside = server.examine(), server.client()
     swap = Swap(volume=data[0], path=data[1], stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
+    _require_no_other_server(runtime, swap)
     if examined.verdict is Verdict.OWN:
         with suppress(HaopError):  # `_complete` warns
             swap = replace(swap, verifiers=dict(ServerFacts.read(inside).verifiers))
@@ -101,9 +102,10 @@ def _cancel(runtime: ContainerRuntime, swap: Swap) -> bool:
     """Give the container its own data back; return False if files have been renamed already."""
     if "begun" in (answer := _run(runtime, swap, "cancel")):
         return False
-    if "unblocked" in answer and runtime.server.inspect():
-        _start(runtime, {})
     SWAP.remove(runtime.stack.project)
+    _LOG.warning("the restore is cancelled, and the container has its own data")
+    if "unblocked" in answer:
+        _start(runtime, replace(swap, verifiers={}))
     return True
 
 
@@ -112,42 +114,48 @@ def _complete(runtime: ContainerRuntime, swap: Swap) -> None:
         if "blocked" in _run(runtime, swap, "block"):
             _stop(runtime, swap)
             _run(runtime, swap, "swap")
-        if runtime.server.inspect():
-            _start(runtime, swap.verifiers)
-    if not swap.verifiers:
-        _LOG.warning("the roles have the passwords of the restored moment; set a later one again with ALTER ROLE")
+        if not (_start(runtime, swap) and swap.verifiers):
+            _LOG.warning("the roles have the passwords of the restored moment; set a later one again with ALTER ROLE")
+        SWAP.write(runtime.stack.project, replace(swap, is_over=True, verifiers={}))
     _keep_old_data(runtime, swap)
-    SWAP.remove(runtime.stack.project)
 
 
-def _stop(runtime: ContainerRuntime, swap: Swap) -> None:
-    """Stop the container with PostgreSQL's fast shutdown, whatever its stop signal; its restart policy stays."""
-    server, found = runtime.server, runtime.server.inspect()
-    for other in volumes.servers(server.containers.client, swap.volume):
+def _require_no_other_server(runtime: ContainerRuntime, swap: Swap) -> None:
+    """Refuse while another container runs PostgreSQL on the volume: its lock file does not work between containers."""
+    found = runtime.server.inspect()
+    for other in volumes.servers(runtime.stack.containers.client, swap.volume):
         if not found or other["Id"] != found["Id"]:
             raise Refused(
                 f"{other['Names'][0][1:]} runs PostgreSQL on {swap.volume}", hint="stop it; then repeat this command"
             )
-    if found:
+
+
+def _stop(runtime: ContainerRuntime, swap: Swap) -> None:
+    """Stop the container with PostgreSQL's fast shutdown, whatever its stop signal; its restart policy stays."""
+    _require_no_other_server(runtime, swap)
+    if found := runtime.server.inspect():
         if found["State"]["Paused"]:
-            server.containers.unpause(NODE)
-        inside = server.client()
+            runtime.server.containers.unpause(NODE)
+        inside = runtime.server.client()
         inside.docker.shut_down(inside.container.id, inside.container.server_user)
 
 
-def _start(runtime: ContainerRuntime, verifiers: Mapping[str, str]) -> None:
-    server = runtime.server
+def _start(runtime: ContainerRuntime, swap: Swap) -> bool:
+    """Start the container, and give its roles the kept passwords. Return whether that has succeeded."""
+    server, verifiers = runtime.server, json.dumps(swap.verifiers, ensure_ascii=False)
 
     def answers() -> bool:
         if not is_running(server.inspect()):  # a start by somebody else may have met the blocker a moment ago
+            _require_no_other_server(runtime, swap)
             server.containers.start(NODE)
         with suppress(HaopError):  # it is starting; the wait reports one that never answers
-            server.client().sql(query("protect/passwords"), HAOP_VERIFIERS=json.dumps(verifiers, ensure_ascii=False))
+            server.client().sql(query("protect/passwords"), HAOP_VERIFIERS=verifiers)
             return True
         return False
 
-    with tolerated("the container does not answer"):  # the status fails the command
-        wait_until(answers, deadline=_START_SECONDS, pause=0.2, waiting_for="PostgreSQL to start")
+    with tolerated("the container has not started"):  # the status fails the command
+        return wait_until(answers, deadline=_START_SECONDS, pause=0.2, waiting_for="PostgreSQL to start")
+    return False
 
 
 def _keep_old_data(runtime: ContainerRuntime, swap: Swap) -> None:
@@ -167,6 +175,7 @@ def _keep_old_data(runtime: ContainerRuntime, swap: Swap) -> None:
     if note:
         _LOG.warning("%s", note)
         record(project, "keep old data", note, node=NODE)
+    SWAP.remove(project)
 
 
 def _work_folder(swap: Swap) -> str:

@@ -85,6 +85,19 @@ def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, mon
     assert [*shop.volume().glob("*haop*")] == []
 
 
+def test_restore_starts_no_second_server_on_the_volume(shop):
+    orders, rescue = shop.write(), f"{shop.name}-rescue"
+    shop.haop("restore-point", "rescue")
+    shop.docker("compose", "stop")
+    shop.docker("run", "--detach", f"--name={rescue}", f"-v{shop.name}_data:{DATA}", "postgres:17")
+    assert f"{rescue} runs PostgreSQL" in shop.haop("restore", "--to-name", "rescue", "--yes", code=1)
+    assert shop.docker("inspect", "--format", "{{.State.Running}}", shop.container) == "false"
+    shop.docker("rm", "--force", rescue)
+    shop.up()
+    shop.haop("up")
+    assert shop.orders() == orders
+
+
 def test_new_data_are_not_touched_and_no_backup_expires(shop):
     orders = shop.write()
     shop.docker("compose", "down", "--volumes")
