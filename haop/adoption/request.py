@@ -60,7 +60,7 @@ def run(
     plan: AdoptionPlan | AdoptionRecord,
     passwords: Sequence[str],
     operator: Operator,
-    execute: Callable[..., Assessment] = adopt.execute,
+    execute: Callable[..., Assessment],
 ) -> None:
     """Ask for confirmation, run or resume the adoption with `execute`, and print its summary.
 
@@ -73,6 +73,8 @@ def run(
     operator.confirm(question)
     haop = command_prefix(root, plan)
     next_steps = f"to go on, run the same command again; to remove what it has made: {haop} adopt --undo"
+    if plan.was_protected:  # the container may be protected again by then, with nothing to undo
+        next_steps = f"to go on, run the same command again; to see what runs: {haop} status"
     with on_interrupt(operator.remark, lambda: next_steps), folder_in_hints(haop):
         assessment = execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)

@@ -24,9 +24,12 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         return
     if record and record.released:
         message, hint = "haop adopt --undo was interrupted", Hint("complete it: haop adopt --undo", "adopt")
-    elif record and (record.override or record.dump) and not record.moved:
+    elif record and (record.override or record.dump or record.was_protected) and not record.moved:
         message = "the adoption was interrupted before the cluster got the data"
         hint = Hint(f"complete it: {record.command(project.root)}; or abandon it: haop adopt --undo", "adopt")
+        if record.was_protected:
+            message += "; there are no backups and alerts, and the slot haop_archive may keep WAL without a limit"
+            hint += f", then: haop protect {record.container}"
     elif record and record.moved and not record.done and not locks.command_record(project):
         finding = Finding(
             code="adoption-incomplete",

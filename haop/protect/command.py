@@ -68,24 +68,29 @@ def protect(plan: Plan, protection: Protection, progress: Progress) -> tuple[Clu
         return _with_first_backup(plan.root, assessment, progress)
 
 
-def resume(cluster: Cluster, progress: Progress, *, needs_backup: bool = False) -> tuple[Cluster, status.Assessment]:
+def resume(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Do what `haop up` does, and take a backup if one is needed. Only haop's own services may restart."""
-    return _with_first_backup(
-        cluster.project.root, up.up(cluster, progress, lambda _plan: True), progress, needs_backup=needs_backup
-    )
+    return _with_first_backup(cluster.project.root, up.up(cluster, progress, lambda _plan: True), progress)
 
 
 def _with_first_backup(
-    root: Path, assessment: status.Assessment, progress: Progress, *, needs_backup: bool = False
+    root: Path, assessment: status.Assessment, progress: Progress
 ) -> tuple[Cluster, status.Assessment]:
     cluster = Cluster.of(load(root))
     if not cluster.engine.observe().sender(ARCHIVE):  # a finding says why
         return cluster, assessment
-    if needs_backup:
+    if _has_only_backups_of_cluster(cluster):
         commands.take(cluster, progress, full=True)
     else:
         post_restore.take_first_backup(cluster, progress)
     return cluster, status.observe(cluster)
+
+
+def _has_only_backups_of_cluster(cluster: Cluster) -> bool:
+    """Return whether no backup has followed an undone adoption. A cluster's lack the container's settings."""
+    done = (event.action for event in cluster.project.newest_events() if event.outcome == "done")
+    last = (action for action in done if action in {"backup", "adopt --undo"})
+    return (cluster.project.root / UNDONE_CONFIG).exists() and next(last, None) == "adopt --undo"
 
 
 def directed_at(cluster: Cluster, found: OldContainer) -> Cluster:
@@ -167,13 +172,17 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
             left += setup.remove(runtime.server.client(), cluster.secrets)
     runtime.stack.containers.untag(f"{IMAGE_PREFIX}{spec.name}")
     left += [f"the volume {name}, with the data from before a restore" for name in runtime.kept_volumes()]
+    if (root / UNDONE_CONFIG).exists():
+        shutil.rmtree(root / STACK, ignore_errors=True)
+        kept = f"its settings, the passwords in {ENV} (also any OFFSITE_PASSWORD), and any saved WAL in {DOT_HAOP}"
+        return [*left, f"the former cluster's files in {root}: {kept}"]
     for name in (STACK, DOT_HAOP):
         shutil.rmtree(root / name, ignore_errors=True)
     if cluster.secrets.values.get("OFFSITE_PASSWORD"):
         return [*left, f"{CONFIG} and {ENV} in {root}: only OFFSITE_PASSWORD opens the offsite backups"]
     if keys := chosen_passwords(cluster.secrets.values):
         return [*left, f"{CONFIG} and {ENV} in {root}: haop adopt has set {' and '.join(keys)} in the database"]
-    for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME, UNDONE_CONFIG):
+    for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME):
         (root / name).unlink(missing_ok=True)
     with suppress(OSError):  # it has files of the user
         root.rmdir()

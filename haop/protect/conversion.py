@@ -1,5 +1,6 @@
 """Converts `haop.toml` and `.env` between a protected container and a cluster, with the user's edits."""
 
+import re
 from collections.abc import Collection, Mapping
 
 from haop.application.adoption_record import AdoptionRecord
@@ -12,6 +13,7 @@ from haop.project.names import ID_KEY
 
 # In `.env`: the superuser that an adoption has created. A restore of the cluster's time brings that role back.
 SUPERUSER_KEY = "CLUSTER_SUPERUSER"
+_STRING = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'""")
 _PASSWORDS = ("POSTGRES_PASSWORD", "DATABASE_PASSWORD")
 _OF_THE_SERVER = (TABLE, "database", "cluster.runtime")
 _OF_THE_CLUSTER = (*_OF_THE_SERVER, *OF_CLUSTERS, "guard.enabled", "objectives")
@@ -49,7 +51,7 @@ def _config(old: Project, new: str, left_out: Collection[str]) -> str:
             kept = {key: value for key, value in keys.items() if f"{table}.{key}" not in left_out}
             new = toml_text.with_table(new, table, kept)
     for line in map(str.strip, old.config.splitlines()):
-        if "#" in line and line.rpartition("#")[2] not in of_haop:
+        if "#" in _STRING.sub("", line) and line.rpartition("#")[2] not in of_haop:
             new += f"{line}\n" if line.startswith("#") else f"# {line}\n"
     check_config(new)
     return new

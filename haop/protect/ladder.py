@@ -15,7 +15,7 @@ from haop.adoption import adopt, undo
 from haop.adoption import plan as adoption_plan
 from haop.adoption.container import connect_client
 from haop.adoption.facts import Additions, AdoptionPlan, OldContainer
-from haop.application.adoption_record import AdoptionRecord
+from haop.application.adoption_record import Account, AdoptionRecord
 from haop.backup import folder
 from haop.backup.config import Archive
 from haop.cluster import Cluster
@@ -107,6 +107,14 @@ def examine(cluster: Cluster) -> Additions:
     return Additions(roles, own.settings)
 
 
+def of_protected(adoption: AdoptionPlan, chosen: Mapping[str, str]) -> AdoptionPlan:
+    """Mark a plan as that of a protected container. The passwords that an earlier adoption chose stay in `.env`."""
+    roles = {"POSTGRES_PASSWORD": "postgres", "DATABASE_PASSWORD": adoption.spec.owner}
+    valid = (key for key, password in chosen.items() if adoption.environment.get(key) == password)
+    earlier = (Account(name=roles[key], made=False, password_key=key) for key in valid)
+    return replace(adoption, was_protected=True, accounts=tuple(dict.fromkeys((*adoption.accounts, *earlier))))
+
+
 def _refuse_other_data(cluster: Cluster) -> None:
     assert cluster.project.spec.container
     for finding in container_health.assess(cluster.project.spec.container, cluster.engine.observe()):
@@ -181,6 +189,7 @@ def _protect_again(before: Project, progress: Progress) -> bool:
         if record.moved and (not record.released or cluster.project.is_applied):
             return False
         cluster = _abandon(cluster, record, before)
+    ADOPTION.remove(before.dot_haop)
     return bool(command.resume(cluster, progress)[1].status.sender(ARCHIVE))
 
 
@@ -192,7 +201,6 @@ def _abandon(cluster: Cluster, record: AdoptionRecord, before: Project) -> Clust
     adopt.remove_resources(cluster, record)
     files = conversion.for_container(load_folder(before.root), record, planned)
     _write(before.root, files | ({CONFIG: before.config} if before.spec.container else {}))
-    ADOPTION.remove(before.dot_haop)
     cluster = Cluster.of(load(before.root))
     command.drop_cluster_roles(inside, cluster.secrets)
     return cluster
@@ -255,8 +263,7 @@ def go_on(undone: Undone, files: Mapping[str, str], progress: Progress) -> tuple
         ADOPTION.remove(undone.project.root.rename(undone.root) / DOT_HAOP)
     with locks.hold_project(project := load(undone.root), "protect"):
         record_event(project, "protect", undone.record.container, node=NODE)
-        # The cluster's backups lack the container's configuration files, and WAL may be missing since the undo.
-        return command.resume(Cluster.of(project), progress, needs_backup=True)
+        return command.resume(Cluster.of(project), progress)
 
 
 def _write(root: Path, files: Mapping[str, str]) -> None:
@@ -267,4 +274,6 @@ def _write(root: Path, files: Mapping[str, str]) -> None:
         entry.remove(root / DOT_HAOP)
     shutil.rmtree(root / STACK, ignore_errors=True)
     for name in (f"{ENV}.example", ENV, CONFIG):
-        state_file.replace((root / name).resolve(), files[name], mode=0o600 if name == ENV else 0o644)
+        former = (each for each in (root / name, root / f"{name}.undone") if each.exists())
+        mode = 0o600 if name == ENV else next((each.stat().st_mode & 0o777 for each in former), 0o644)
+        state_file.replace((root / name).resolve(), files[name], mode=mode)

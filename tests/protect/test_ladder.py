@@ -64,6 +64,7 @@ def test_killed_adoption_by_name_goes_on_and_its_undo_keeps_the_store():
         with subprocess.Popen((*HAOP, *command), cwd=shop.folder, stderr=subprocess.PIPE, text=True) as killed:
             assert any("apply the configuration" in line for line in killed.stderr)
             killed.kill()
+        assert "no backups and alerts" in shop.haop("-C", project.name, "backup", code=2)
         orders = shop.write()
         assert shop.sql("TABLE pg_replication_slots") == ""
 

@@ -178,7 +178,7 @@ def _plan(
     from haop.adoption import plan as planning
     from haop.adoption.facts import AdoptionPlan
     from haop.project import location
-    from haop.protect import ladder
+    from haop.protect import conversion, ladder
 
     if root := ladder.find_folder(container, base, directory):
         if directory and (base / directory).resolve() != root:
@@ -193,10 +193,12 @@ def _plan(
         message = f"{container} is protected as {name}, with backups in {protection.backup}; the cluster keeps both"
         raise Refused(message, hint="leave out --name and --backup")
     database = options.database or cluster.project.spec.database
+    chosen = {key: cluster.secrets.values[key] for key in conversion.chosen_passwords(cluster.secrets.values)}
+    options = replace(options, passwords=(*options.passwords, *chosen.values()))
     options = replace(options, name=name, database=database, additions=ladder.examine(cluster))
     _, plan = planning.plan(container, base, directory, options, Terminal())
     assert isinstance(plan, AdoptionPlan)
-    return root, planning.with_protection(replace(plan, was_protected=True), protection)
+    return root, planning.with_protection(ladder.of_protected(plan, chosen), protection)
 
 
 def _repair(plan: "RepairPlan", late: "LateOptions", *, dry_run: bool, yes: bool, as_json: bool) -> None:
