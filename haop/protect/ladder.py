@@ -250,7 +250,7 @@ def plan_return(undone: Undone, found: OldContainer, database: str | None) -> tu
         hint = f"drop the role if the undo has left it; else write another name into {former.root / ENV}"
         raise Refused(f"{found.name} has a role {taken[0]}, whose name haop needs", hint=hint)
     folder.require_mounted(Cluster.of(former))
-    for path in inside.shell('ls -d "$PGDATA"/*/global 2>/dev/null || true').splitlines():
+    for path in inside.shell('ls -d "$PGDATA"/*/global "$PGDATA"/*/*/global 2>/dev/null || true').splitlines():
         message = "%s in %s has old data of a restore or an upgrade; every backup includes them until you delete them"
         _LOG.warning(message, path.removesuffix("/global"), found.name)
     return replace(planned, roles=roles), conversion.for_container(former, undone.record, planned.spec)
