@@ -173,11 +173,9 @@ class ClusterRestore:
     @property
     def interrupted(self) -> str:
         """The message for an operator who pressed Ctrl-C."""
-        if self._replacing_since is None:
+        if self._replacing_since is None or not (self._placed or replacement.pending(self._cluster.project)):
             return "nothing was changed"
         runtime = self._cluster.runtime
-        if not (self._placed or self._cluster.deployment.manages_nodes):
-            return "the restored data are in place, unless a warning says that the restore is cancelled; next: haop up"
         replacing = not runtime.data or runtime.data.replacing(self._plan.node)
         if not (self._placed or replacing):
             return "the cluster still has its data; to start the nodes again: haop up"

@@ -22,6 +22,7 @@ from haop.protect.runtime import ContainerRuntime
 from haop.protect.server import is_running
 from haop.protect.setup import ServerFacts
 from haop.runtimes.jobs import RunningJob, StepFailed
+from haop.state.core import replacement
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import shipped
 from haop.system.programs import defer_signals
@@ -95,6 +96,8 @@ def _cancelled_on_error(runtime: ContainerRuntime) -> Iterator[None]:
         with defer_signals(), tolerated("the restore could not be cancelled"):
             if swap := SWAP.read(runtime.stack.project):
                 _cancel(runtime, swap)
+            else:
+                replacement.write(runtime.stack.project, None)
         raise
 
 
@@ -103,6 +106,7 @@ def _cancel(runtime: ContainerRuntime, swap: Swap) -> bool:
     if "begun" in (answer := _run(runtime, swap, "cancel")):
         return False
     SWAP.remove(runtime.stack.project)
+    replacement.write(runtime.stack.project, None)
     _LOG.warning("the restore is cancelled, and the container has its own data")
     if "unblocked" in answer:
         _start(runtime, replace(swap, verifiers={}))

@@ -106,5 +106,5 @@ limit_backup_size() {
     has_room 2>/dev/null || refuse "$no_room"
     trap '' XFSZ
     # shellcheck disable=SC3045 # every shell has it
-    ulimit -f "$((room / 512 * 3 / 4))"
+    ulimit -f "$((room * 3 / 4 / 512))"
 }

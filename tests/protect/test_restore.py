@@ -85,6 +85,21 @@ def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, mon
     assert [*shop.volume().glob("*haop*")] == []
 
 
+def test_ctrl_c_before_the_swap_says_that_nothing_was_restored(shop, haop, monkeypatch):
+    real = swap._run
+
+    def interrupted(runtime, record, *step, **options):
+        answer = real(runtime, record, *step, **options)
+        if step[0] == "fill":
+            raise KeyboardInterrupt
+        return answer
+
+    monkeypatch.setattr(swap, "_run", interrupted)
+    done = haop("-C", str(shop.project), "restore", "--latest", "--yes")
+    assert (done.code, "nothing was changed" in done.err) == (130, True)
+    assert (shop.problems(0), [*shop.volume().glob("*haop*")]) == ([], [])
+
+
 def test_restore_starts_no_second_server_on_the_volume(shop):
     orders, rescue = shop.write(), f"{shop.name}-rescue"
     shop.haop("restore-point", "rescue")

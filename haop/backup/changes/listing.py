@@ -207,7 +207,7 @@ class _Search:
         if is_first:
             reason = "the archive has no WAL of that time"
             if self._found.former:
-                reason += ", or an upgrade has set it aside"
+                reason += ", or it was set aside, as by an upgrade"
             self._add_unread(since, until, reason, is_before_archive=True)
         elif missing:
             self._add_unread(since, until, missing)
