@@ -109,7 +109,11 @@ class Choice:
     @property
     def summary(self) -> str:
         """The target and the last commit, as text for the operator."""
-        doubt = f"; backup {self.backup.id} may have damaged data: haop check --contents" if self.backup.suspect else ""
+        doubt = (
+            f"; backup {self.backup.id} may have damaged data: haop explain backup-untested"
+            if self.backup.suspect
+            else ""
+        )
         return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached}{doubt})"
 
 

@@ -25,6 +25,7 @@ DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
     "drill suite": (),
     "follow": (),
     "move": (),
+    "protect": ("undo", "accept_data"),
     "rebuild": (),
     "rejoin": (),
     "restore": (),

@@ -15,7 +15,7 @@ TASKS = {
     "Find out what is wrong": ("doctor", "explain", "events", "check", "report"),
     "Stop and maintain": ("down", "restart", "switchover", "upgrade", "render"),
     "After a failure": ("failover", "rejoin", "rebuild", "salvage", "acknowledge"),
-    "Back up and restore": ("backup", "restore", "restore-point", "copy"),
+    "Back up and restore": ("protect", "backup", "restore", "restore-point", "copy"),
     "Automatic failover and alerts": ("guard", "notify", "metrics"),
     "A second machine": ("follow", "promote"),
     "Move in and out": ("adopt", "move", "join", "export"),

@@ -24,7 +24,7 @@ class Lifetime:
     """
 
     def __init__(self, project: Project, lock: GuardLock, report: Callable[[str, Exception], object]) -> None:
-        self._project, self._lock, self._report = project, lock, report
+        self._project, self._lock, self._report_problem = project, lock, report
         self._is_service = own_container.is_service(project)
         self._version = applied.version(project)
         self._state_directory_stamp = own_container.state_directory_stamp(project)
@@ -71,7 +71,7 @@ class Lifetime:
             if self._lock.keep():
                 return True
         except OSError as error:  # no other guard can take the lock either: watch, and do not act
-            self._report("lock", error)
+            self._report_problem("lock", error)
             return True
         _LOG.info("another guard has taken over: this guard exits")
         return False

@@ -179,8 +179,9 @@ def project_files(spec: ClusterSpec, machine: Machine | None = None) -> dict[str
     With a `machine`, memory and WAL are sized for it.
     """
     environment = _environment()
-    folder = spec.deployment.feature or "project"
-    toml = environment.get_template(f"{folder}/haop.toml.j2").render(
+    names = ("protected.toml.j2", "protected.env.j2") if spec.container else ("haop.toml.j2", "env.j2")
+    config, env = map(environment.get_template, names)
+    toml = config.render(
         container=spec.container,
         name=spec.name,
         postgres=spec.postgres,
@@ -210,7 +211,6 @@ def project_files(spec: ClusterSpec, machine: Machine | None = None) -> dict[str
     )
     keys = [key for sidecar in spec.sidecars.values() for key in sidecar.keys]
     keys += map(spec.password_key, spec.roles)
-    env = environment.get_template(f"{folder}/env.j2")
     env_values = {"name": spec.name, "runtime": spec.runtime, "owner": spec.owner, "keys": keys}
     return {
         "haop.toml": toml,

@@ -1,5 +1,6 @@
 """Examines a container for `haop protect`, and plans what is added to it. Changes nothing."""
 
+import os
 import os.path
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -10,6 +11,7 @@ from haop.adoption.container import connect_client
 from haop.adoption.facts import OldContainer, OldServer, Remark
 from haop.adoption.plan import default_name
 from haop.application import compose_project
+from haop.application.adoption_record import AdoptedVolume
 from haop.backup import folder as repository_folder
 from haop.backup.layout import IDENTIFIER
 from haop.backup.service import BackupService
@@ -17,7 +19,7 @@ from haop.cluster import Cluster
 from haop.docker import helpers, volumes
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE, ContainerSpec
 from haop.model.config.databases import SQL_NAME
@@ -125,7 +127,17 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         )
     name = former.name if former else root.name
     containers = Containers(name, "not made yet")
+    if helpers.labelled(containers, f"com.docker.compose.project={name}"):
+        raise Refused(
+            f"there already is a Compose project named {name}",
+            hint=f"choose another name: --name; if its folder is lost: haop join {name} --name {name}",
+        )
     inside = ContainerClient(containers, found.id)
+    try:
+        inside.shell("command -v postgres && id postgres")
+    except HaopError as error:
+        hint = "name the database's service or container: docker compose ps, or docker ps"
+        raise Refused(f"{found.name} has no PostgreSQL that works like the official image", hint=hint) from error
     server = inside.docker.query_catalogue(found)
     facts = ServerFacts.read(inside)
     for problem, hint in _problems(found, server, facts):
@@ -135,11 +147,6 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         raise Refused(message, hint="rename it: ALTER DATABASE haop_maintenance RENAME TO ...")
     setup.require_possible(facts, found.name)
     _require_route(containers, found, server, facts)
-    if helpers.labelled(containers, f"com.docker.compose.project={name}"):
-        raise Refused(
-            f"there already is a Compose project named {name}",
-            hint="choose another name: --name; if its folder is lost: haop join",
-        )
     if former and not database and former.database in server.names:
         database = former.database
     has_roles = any(map(server.role, (ADMIN, *_ROLES, setup.GROUP)))
@@ -207,7 +214,13 @@ def is_repository(repository: str | None, base: Path, backup: str | None) -> boo
 
 
 def require_own_backups(plan: Plan, repository: str) -> None:
-    """Refuse a repository that another project writes to, or that has the backups of another database."""
+    """Refuse a repository that another project writes to, or that has the backups of another database.
+
+    Also one within the database's own folder, which each backup would contain and a restore would move.
+    """
+    data = AdoptedVolume.of(plan.container.mounts, plan.facts.value("data_directory"), plan.spec.postgres)
+    if data and data.volume.startswith("/") and Path(repository).is_relative_to(os.path.realpath(data.volume)):
+        raise Refused(f"--backup: {repository} is within the database's own folder", hint="choose one elsewhere")
     if not (Path(repository).is_dir() and repository_folder.has_backups(Path(repository))):
         return
     containers = Containers(plan.spec.name, None)

@@ -98,7 +98,9 @@ def every_command() -> list[tuple[str, ...]]:
 
 
 NEED_A_PROJECT = [
-    path for path in every_command() if path[0] not in {"init", "join", "adopt", "follow", "demo", "explain", "version"}
+    path
+    for path in every_command()
+    if path[0] not in {"init", "join", "protect", "adopt", "follow", "demo", "explain", "version"}
 ]
 
 

@@ -19,6 +19,7 @@ from tests.releases.names import commands
 pytestmark = pytest.mark.quick
 
 REFUSED = (
+    "protect --undo", "protect --accept-data",
     "adopt --afresh", "adopt --undo", "adopt --use-files", "adopt --discard-files", "backup prune", "backup unkeep x",
     "down --volumes", "drill failover", "drill run null", "drill suite", "follow --stop", "move elsewhere",
     "move --back", "rebuild db2", "rejoin db2", "restore --latest", "restore --latest --table orders",

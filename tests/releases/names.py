@@ -58,6 +58,12 @@ CONFIGURATIONS = (
     cluster = {name = "shop", postgres = 17, runtime = "hosts", engine = "patroni"}
     hosts = [{name = "h1"}]
     """,
+    """
+    cluster = {name = "shop", postgres = 17, runtime = "container"}
+    container = {name = "db"}
+    database = {name = "shop", owner = "shop"}
+    backup = {repository = "/backups"}
+    """,
 )
 
 
@@ -163,7 +169,7 @@ def configuration(root) -> Iterator[str]:
 
 def variables() -> Iterator[str]:
     """Keys of .env, variables that haop reads or gives to an application, and the settings of the Django kit."""
-    for template in (ROOT / "templates").rglob("env.j2"):
+    for template in (ROOT / "templates").rglob("*env.j2"):
         yield from re.findall(r"(?m)^([A-Z_]+)=", template.read_text())
     public = r"(DATABASE|REDIS|OFFSITE|NOTIFY|HEARTBEAT)_[A-Z_]+|HAOP_PG_BINDIR|HAOP_SIZING"
     for pattern, sources in ((public, SOURCES), ("HAOP_[A-Z_]+", KIT)):
@@ -205,7 +211,7 @@ def events() -> Iterator[str]:
         if getattr(assignment.target, "id", "") == "what" and assignment.value:
             yield from (f"guard {word}" for word in literals(assignment.value))
     for call in nodes(ast.Call, {path: tree for path, tree in guard.items() if path.stem not in {"acts", "actions"}}):
-        if getattr(call.func, "attr", "") in {"_attempt", "report_problem"}:
+        if getattr(call.func, "attr", "") in {"_attempt", "report_problem", "_report_problem"}:
             yield from (f"guard {word}" for word in literals(call.args[0]))
     yield from (f"drill {drill.command}" for drill in instances("Drill"))
     # Former event names, which a setting restores.

@@ -8,6 +8,7 @@ import pytest
 from haop import catalogue
 from haop.catalogue import inhibition
 from haop.cluster import stopped_services
+from haop.model.config.deployment import COMPOSE
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Command, Hint, only_up
 from haop.monitoring.alerts import alert_of
@@ -58,7 +59,7 @@ def test_code_of_another_version_stays():
 def test_missing_adopted_volume_has_the_only_hint(monkeypatch, tmp_path):
     monkeypatch.setattr(stopped_services.adopted_volume, "missing", lambda *_: "db1")
     spec = SimpleNamespace(follows=False, application=SimpleNamespace(volumes={"db1": "data"}))
-    shop = SimpleNamespace(project=SimpleNamespace(records=tmp_path, spec=spec))
+    shop = SimpleNamespace(project=SimpleNamespace(records=tmp_path, spec=spec), deployment=COMPOSE)
     found = [finding("unreachable", "db1", only_up()), finding("no-primary", hint=only_up())]
     outage, node = stopped_services.explained(shop, cluster(stopped("db1")), found)
     assert outage.message == "no node answers: the adopted volume data is not on this machine"

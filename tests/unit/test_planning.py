@@ -109,7 +109,11 @@ def test_minimal_config_takes_the_defaults() -> None:
         ('name = "shop"\npostgres', "postgres", "cluster.name: missing"),
         ("postgres = 18", "postgres = 14", "cluster.postgres: expected 15, 16, 17, 18 or 19, not 14"),
         ("postgres = 18", 'postgres = 18\ndurabilty = "sync"', "unknown key; did you mean 'durability'?"),
-        ("postgres = 18", 'postgres = 18\nruntime = "nomad"', "cluster.runtime: expected compose, local or hosts"),
+        (
+            "postgres = 18",
+            'postgres = 18\nruntime = "nomad"',
+            "cluster.runtime: expected compose, local, hosts or container",
+        ),
         ('"db2"', '"db1"', "nodes\\[1\\].name: 'db1' is already the name of nodes\\[0\\]"),
         ("5433", "5432", "nodes\\[1\\].port: 5432 is already the port of node 'db1'"),
         ("5433", "70000", "nodes\\[1\\].port: expected a whole number from 1 to 65535"),

@@ -92,7 +92,7 @@ def test_warning_that_cannot_be_printed_stops_nothing(monkeypatch):
 def test_route_that_was_not_tried_is_named(tmp_path, capsys, monkeypatch):
     broken = Mock(routes=Mock(side_effect=HaopError("no Docker")))
     broken.name = "endpoint"
-    monkeypatch.setattr(post_restore, "features", lambda: [broken, Mock(routes=lambda _: ["next"])])
+    monkeypatch.setattr(post_restore, "features", lambda _: [broken, Mock(routes=lambda _: ["next"])])
     assert [*post_restore._routes(Mock(project=Mock(records=tmp_path)))][-1] == "next"
     assert capsys.readouterr().err == "warning: no write was tried through the endpoint: no Docker\n"
 

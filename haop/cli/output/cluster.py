@@ -34,7 +34,7 @@ def started(
 
 
 def connection_lines(cluster: Cluster) -> Iterator[Part]:
-    if not cluster.deployment.manages_nodes:  # the application connects as it always has
+    if not cluster.project.spec.managed_nodes:  # the application connects as it always has
         return
     if service := cluster.project.spec.application.service:
         # Its containers lack the certificate that these URLs name, and its folder may have another .env.

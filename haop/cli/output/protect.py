@@ -8,6 +8,7 @@ from haop.backup.config import Offsite
 from haop.cli.output import Result, status
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
+from haop.monitoring.config import service_name
 from haop.operations.init import Protection
 from haop.operations.status import Assessment
 from haop.protect import setup
@@ -69,8 +70,10 @@ def _next_steps(cluster: Cluster) -> Iterator[str]:
     yield f"\n{project.spec.container} is protected; uploads and other files are not"
     yield "  try a restore:  haop drill restore"
     yield "  find a mistake: haop backup changes"
-    if not cluster.is_monitored:
+    if not (project.spec.notify or service_name(project.spec)):
         yield f"  get alerts:     see [notify] in {project.root.name}/haop.toml"
+    else:
+        yield "  test an alert:  haop notify test"
     if Offsite.name not in project.spec.sidecars:
         yield f"  keep a copy:    see [offsite] in {project.root.name}/haop.toml"
 
