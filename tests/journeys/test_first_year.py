@@ -16,7 +16,6 @@ WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.ci
 def test_first_year(folder):
     require_compose()
     with with_miniflux(folder) as journey:
