@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from haop.backup import choice, repository
 from haop.backup.choice import WalRun
@@ -93,9 +93,9 @@ def _fullest_repository(cluster: Cluster) -> tuple[BackupService, Repository]:
     return next(each for each in found if span(each[1]) >= longest - 1 and (longest < 0 or each[1].backups))
 
 
-def offsite_contents(cluster: Cluster) -> Sequence[Lineage]:
-    """Return the contents of the offsite store. Works also while the cluster is down or lost."""
-    store = OffsiteStore.of(cluster)
+def offsite_contents(cluster: Cluster, time: datetime | None = None) -> Sequence[Lineage]:
+    """Return the contents of the offsite store, now or at a time. Works also while the cluster is down or lost."""
+    store = OffsiteStore.of(cluster, time)
     with started(cluster, Offsite.name):
         return store.lineages()
 

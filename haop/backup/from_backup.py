@@ -42,6 +42,7 @@ class Request:
     target: Target
     accept_loss: bool = False
     lineage: str | None = None  # the lineage that --line names
+    store_time: datetime | None = None  # read the offsite store as it was at this time
     ask: Callable[[Sequence[Lineage]], Lineage]  # asks which of several lineages to restore
     confirm: Callable[[str], bool]  # asks whether to continue although commits may be missing
 
@@ -67,12 +68,14 @@ class Origin:
         """
         with self._progress.step("list the offsite store" if self._store else "read the repository"):
             found = self._store.lineages() if self._store else self._local_lineages()
+        if not found and request.store_time:
+            hint = "name a later time with --store-as-of; the bucket must have kept its versions since then"
+            raise Refused(f"the offsite store had no backup at {local_time(request.store_time)}", hint=hint)
         if not found:
             hint = (
-                "check [offsite] in haop.toml and OFFSITE_PASSWORD in .env; if the backups were deleted, the key needs "
-                "the right to list and read versions"
+                "check the store's path; if the backups were deleted, the key needs the right to list and read versions"
             )
-            raise Refused("the offsite store has no backup that OFFSITE_PASSWORD opens", hint=hint)
+            raise Refused("the offsite store has no backups", hint=hint)
         self._lineage = lineage = self._choose(found, request)
         try:
             previous_version.require_version(lineage, self._postgres)
@@ -262,6 +265,8 @@ def restore_first_node(cluster: Cluster, request: Request, progress: Progress) -
     """
     spec = cluster.project.spec
     services = BackupService.all_of(cluster, running=False)
+    if request.store_time:
+        OffsiteStore.of(cluster, request.store_time)
     declared.check(cluster)
     require_hosts(cluster)
     cluster.runtime.check_image()
@@ -284,7 +289,10 @@ def restore_first_node(cluster: Cluster, request: Request, progress: Progress) -
         if found.receiving:
             hint = "for a rehearsal or for staging, run this in its project: haop copy FOLDER"
             raise Refused(f"a running cluster writes to {found.folder}", hint=hint)
-        store = OffsiteStore.of(cluster) if found.empty and Offsite.name in spec.sidecars else None
+        if request.store_time and not found.empty:
+            hint = "to restore from the offsite store, name an empty folder as backup.repository"
+            raise Refused(f"--store-as-of reads the offsite store, but {found.folder} has backups", hint=hint)
+        store = OffsiteStore.of(cluster, request.store_time) if found.empty and Offsite.name in spec.sidecars else None
         if store:
             cluster.runtime.start(store.service)
         elif Offsite.name in spec.sidecars and request.target == Target():

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import Self
 
 from haop.backup import repository
@@ -243,17 +244,21 @@ class OffsiteStore:
 
     cluster: Cluster
     service: Service
+    time: datetime | None = None  # read the objects' versions of this time
 
     @classmethod
-    def of(cls, cluster: Cluster) -> Self:
-        """Return the offsite store of a cluster.
+    def of(cls, cluster: Cluster, time: datetime | None = None) -> Self:
+        """Return the offsite store of a cluster; with `time`, as the store was then.
 
         Raises:
-            Refused: no store is configured.
+            Refused: no store is configured, or it cannot have earlier versions.
         """
-        if Offsite.name not in cluster.project.spec.sidecars:
+        if not isinstance(offsite := cluster.project.spec.sidecars.get(Offsite.name), Offsite):
             raise Refused("this cluster has no offsite store", hint="see [offsite] in haop.toml")
-        return cls(cluster, cluster.services()[Offsite.name])
+        if time and offsite.sftp:
+            hint = "leave out --store-as-of; if the server keeps snapshots, bring one back there"
+            raise Refused("an SFTP store keeps no earlier versions of its files", hint=hint)
+        return cls(cluster, cluster.services()[Offsite.name], time)
 
     def lineages(self) -> Sequence[Lineage]:
         """Return the lineages of backups in the offsite store, including files deleted from a versioned bucket.
@@ -279,5 +284,6 @@ class OffsiteStore:
         self._run("discard")
 
     def _run(self, *arguments: str) -> str:
+        as_of = ("at", self.time.astimezone(UTC).isoformat()) if self.time else ()
         with concise_errors():
-            return self.cluster.runtime.run_script(self.service, *arguments)
+            return self.cluster.runtime.run_script(self.service, *as_of, *arguments)

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from datetime import datetime
 from pathlib import Path
 
 from haop.backup import folder as repository_folder
@@ -66,11 +67,12 @@ def create(
         HaopError: the restore failed or was refused; the new project is removed.
     """
     archive = BackupService.of(source, running=False).archive
+    offsite = offsite or request.store_time is not None
     if offsite or not repository_folder.has_backups(Path(archive.repository)):
         if Offsite.name not in source.project.spec.sidecars and not offsite:
             hint = "copy that folder to this machine, or add an [offsite] store"
             raise Refused(f"this machine has no backups in {archive.repository}", hint=hint)
-        OffsiteStore.of(source)
+        OffsiteStore.of(source, request.store_time)
         offsite = True
     with _new_project(source, folder, options) as cluster:
         node = cluster.project.spec.nodes[0].name
@@ -78,7 +80,11 @@ def create(
             cluster.runtime.check(cluster.settings())
         except Refused as error:  # its hint would name a haop.toml that is about to be deleted
             raise Refused(error.message, hint="choose other ports with --first-port, or another --name") from error
-        reading = _from_store(source, cluster, progress) if offsite else _from_repository(source, cluster, progress)
+        reading = (
+            _from_store(source, cluster, request.store_time, progress)
+            if offsite
+            else _from_repository(source, cluster, progress)
+        )
         with reading as origin:
             recovery = origin.recovery(request)
             recovery.stage(node, progress, "separate", note_of_new_cluster(recovery))
@@ -233,13 +239,13 @@ def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> I
 
 
 @contextmanager
-def _from_store(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
+def _from_store(source: Cluster, cluster: Cluster, time: datetime | None, progress: Progress) -> Iterator[Origin]:
     """Fetch into a temporary repository. It stays marked as being fetched, so nothing is uploaded from it."""
     offsite, fetched = source.project.spec.sidecars[Offsite.name], FETCHED_BACKUPS.path(cluster.project)
     assert isinstance(offsite, Offsite)
     fetched.mkdir(parents=True)
     reader = _with_sidecars(source, cluster, Archive(repository=str(fetched), times=(), keep_seconds=None), offsite)
-    services, store = reader.services(), OffsiteStore.of(reader)
+    services, store = reader.services(), OffsiteStore.of(reader, time)
     try:
         apply(reader, progress, services)
         reader.runtime.start(services[Archive.name])

@@ -6,19 +6,53 @@ prepare_command() {
     trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$state"' EXIT
 }
 
-refuse_unreadable() { refuse "the offsite store cannot be read: $(rclone_error "$state/errors")"; }
+refuse_unreadable() {
+    reason=$(rclone_error "$state/errors")
+    if grep -qE 'not an encrypted file|too short to be encrypted|failed to authenticate decrypted|truncated block header' "$state/errors"; then
+        refuse "objects of the offsite store were overwritten or damaged ($reason). $(earlier_versions_hint)"
+    fi
+    case $reason in
+        *InvalidAccessKeyId* | *SignatureDoesNotMatch* | *AccessDenied* | *Forbidden*)
+            refuse "the offsite store refuses the key; check OFFSITE_KEY_ID, OFFSITE_KEY and the key's rights${store_time:+ to list and read versions}: $reason" ;;
+        *'unable to authenticate'*) refuse "the offsite store refuses the key; check the user's name and OFFSITE_KEY: $reason" ;;
+    esac
+    refuse "the offsite store cannot be read${store_time:+ as of $store_time, which needs a bucket with versions}: $reason"
+}
+
+earlier_versions_hint() {
+    if [ "${HAOP_SFTP:-}" ]; then
+        echo 'If the server keeps snapshots, bring back one from before the damage'
+    else
+        echo 'If the bucket keeps versions, name a time before the damage: --store-as-of TIME'
+    fi
+}
+
+require_empty_store() {  # after a listing without any object: the password or the bucket's name may be wrong instead
+    status=0
+    rclone lsf --files-only --max-depth 2 "store:$HAOP_STORE/" </dev/null >"$state/raw" 2>"$state/errors" || status=$?
+    if [ "$status" -eq 3 ]; then
+        if [ -z "${HAOP_SFTP:-}" ]; then refuse "the bucket ${HAOP_STORE%%/*} does not exist: check its name, the endpoint and the region"; fi
+    elif [ "$status" -ne 0 ]; then
+        refuse_unreadable
+    elif grep -qE '^[0-9a-v]{26}' "$state/raw"; then
+        refuse "OFFSITE_PASSWORD is wrong: it decrypts none of the objects in $HAOP_STORE"
+    elif [ -s "$state/raw" ]; then
+        refuse "$HAOP_STORE has other files, and no backups: check the path of the store"
+    fi
+}
 
 # Writes $state/objects, a line for each file: its name, the object that has it, its size, and when it was stored (UTC). The
 # object is the current one; if that was deleted, the newest version, whose name has its time.
 find_objects() {
     set -- --files-only --recursive --use-server-modtime --format pst --separator ' ' closed:
     export RCLONE_CONFIG_STORE_VERSIONS=true
-    if [ "${HAOP_SFTP:-}" ] || ! TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
+    if [ "${HAOP_SFTP:-}${store_time:-}" ] || ! TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
         unset RCLONE_CONFIG_STORE_VERSIONS
         TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors" || refuse_unreadable
     fi
-    grep -E '^[A-Za-z0-9][A-Za-z0-9._/-]* [0-9]+ ' "$state/all" | awk '
-        $1 ~ /[.][.]|[.]part$/ { next }
+    grep -aE '^[A-Za-z0-9][A-Za-z0-9._/-]* -?[0-9]+ ' "$state/all" >"$state/decrypted" || require_empty_store
+    awk '
+        $1 ~ /[.][.]|[.]part$|^probe-/ { next }
         {
             name = $1
             rank = sub(/-v[0-9]+-[0-9]+-[0-9]+-[0-9]+-[0-9]+/, "", name) ? $1 : "~"
@@ -28,7 +62,7 @@ find_objects() {
             # WAL that was deleted because it was abandoned is in abandoned/, and may be longer there.
             for (name in found) { key = name; if (sub(/abandoned\/[0-9T]*Z\//, "wal/", key)) { sub(/[.].*/, "", key); aside[key] = 1 } }
             for (name in found) { key = name; sub(/[.].*/, "", key); if (best[name] == "~" || !(key in aside)) print name, found[name] }
-        }' | sort >"$state/objects"
+        }' "$state/decrypted" | sort >"$state/objects"
 }
 
 # Copies the lines of $state/objects on its input. With a second argument, a missing object is no error, and creates that file.
@@ -101,7 +135,7 @@ missing_objects() {  # first or rest, IDs with spaces: the lines of $state/objec
         NR == FNR { stored[$1] = 1; next }
         { path = substr($1, length(prefix) + 1); count = split(path, part, "/"); name = part[count]; whole = $1 }
         path ~ small { if (wanted == "first" && name != "writer") print path, $0; next }
-        count < 2 || (sub(/[.]partial[.]gz$/, "", whole) && (whole ".gz" in stored || whole ".zst" in stored)) { next }
+        count < 2 || part[1] == "configuration" || (sub(/[.]partial[.]gz$/, "", whole) && (whole ".gz" in stored || whole ".zst" in stored)) { next }
         part[1] == "backups" { first = index(ids, " " substr(part[2], 1, 16) " ") }
         part[1] != "backups" { first = substr(name, 9, 16) "" >= substr(from, 9) || substr(name, 1, 8) "" > substr(from, 1, 8) }
         wanted == "first" ? first : !first && ($1 == $2 || $4 > since) { print path, $0 }

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands.changes import changes
+from haop.cli.commands.restore_options import StoreTimeOption, parse_store_time
 from haop.cli.dialogue import Terminal
 from haop.cli.help import HabitGroup
 from haop.cli.opening import Reads, open_cluster
@@ -56,6 +57,7 @@ def take(
 def list_backups(
     ctx: typer.Context,
     offsite: Annotated[bool, typer.Option("--offsite", help="List the backups in the offsite store.")] = False,
+    store_as_of: StoreTimeOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """List the backups, and the time for which the cluster can be restored.
@@ -71,11 +73,12 @@ def list_backups(
     from haop.backup import commands
     from haop.cli.output import backup as results
 
+    store_time = parse_store_time(store_as_of)
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     for finding in commands.retention_findings(cluster.project.spec):
         Terminal().warn(finding.message, finding.hint)
-    if offsite:
-        show(results.offsite(commands.offsite_contents(cluster)), as_json)
+    if offsite or store_time:
+        show(results.offsite(commands.offsite_contents(cluster, store_time)), as_json)
     else:
         repository = commands.contents(cluster)
         show(results.backups(repository, commands.previous_version_backups(cluster, repository)), as_json)

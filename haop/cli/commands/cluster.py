@@ -6,7 +6,14 @@ import typer
 
 from haop.cli import defer_collection
 from haop.cli.commands import restore_options
-from haop.cli.commands.restore_options import BeforeOption, LineOption, LsnOption, NameOption, TimeOption
+from haop.cli.commands.restore_options import (
+    BeforeOption,
+    LineOption,
+    LsnOption,
+    NameOption,
+    StoreTimeOption,
+    TimeOption,
+)
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, YesOption, node_argument
@@ -41,6 +48,7 @@ def up(
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
     line: LineOption = None,
+    store_as_of: StoreTimeOption = None,
     accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
     _detach: Annotated[
         bool, typer.Option("--detach", "-d", "--wait", help="No effect: haop up always waits, then returns.")
@@ -78,12 +86,14 @@ def up(
     from haop.operations.up import up as operation
 
     terminal = Terminal(yes)
-    request = restore_options.request(to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes)
+    request = restore_options.request(
+        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
+    )
     hint = Hint(
         "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore", "restore", "up"
     )
-    if not from_backup and (before or to_time or to_name or to_lsn or line):
-        raise Refused("a target and --line are options of --from-backup", hint=hint)
+    if not from_backup and (before or to_time or to_name or to_lsn or line or store_as_of):
+        raise Refused("a target, --line and --store-as-of are options of --from-backup", hint=hint)
     cluster = open_cluster(ctx, changing="up", replacing=from_backup, reads=Reads.FOLDER)
     if accept_loss and not (from_backup or cluster.project.spec.hosts):
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)

@@ -14,6 +14,7 @@ from haop.cli.commands.restore_options import (
     LineOption,
     LsnOption,
     NameOption,
+    StoreTimeOption,
     TimeOption,
     parse_target,
 )
@@ -135,6 +136,7 @@ def copy(
     to_lsn: LsnOption = None,
     offsite: Annotated[bool, typer.Option("--offsite", help=_OFFSITE)] = False,
     line: LineOption = None,
+    store_as_of: StoreTimeOption = None,
     postgres: Annotated[
         int | None, typer.Option(help="Major version, for backups from before an upgrade; default: this cluster's.")
     ] = None,
@@ -166,7 +168,9 @@ def copy(
     from haop.operations.init import InitOptions
     from haop.unreplicated import unlogged
 
-    request = restore_options.request(to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes)
+    request = restore_options.request(
+        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
+    )
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
     options = staging_cluster.Options(
         InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image

@@ -11,6 +11,7 @@ from haop.errors import Refused
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from datetime import datetime
 
     from haop.backup.choice import Target
     from haop.backup.from_backup import Request
@@ -21,12 +22,14 @@ _NAME_HELP = "Name of a restore point (the newest with that name) or of a backup
 _BEFORE_HELP = "Everything before this commit of haop backup changes, as 0/7A3F120 or 0/7A3F120@2."
 _ACCEPT_LOSS_HELP = "If WAL is damaged or missing, restore what comes before it."
 _LINE_HELP = "If several clusters have written to the backups: which one to restore."
+_STORE_TIME_HELP = "Read the offsite store as it was at this time, before objects were overwritten. Needs versions."
 TimeOption = Annotated[str | None, typer.Option("--to-time", metavar="TIME", help=_TIME_HELP)]
 NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]
 LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
 BeforeOption = Annotated[str | None, typer.Option("--before", metavar="COMMIT", help=_BEFORE_HELP)]
 AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS_HELP)]
 LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE_HELP)]
+StoreTimeOption = Annotated[str | None, typer.Option("--store-as-of", metavar="TIME", help=_STORE_TIME_HELP)]
 
 
 def parse_target(
@@ -67,6 +70,11 @@ def parse_target(
     return Target(values.moment("--to-time", time) if time else None, position, name, commit)
 
 
+def parse_store_time(text: str | None) -> "datetime | None":
+    """Return the time that --store-as-of names, if the option was given."""
+    return None if text is None else values.moment("--store-as-of", text)
+
+
 def request(
     time: str | None,
     name: str | None,
@@ -76,6 +84,7 @@ def request(
     *,
     accept_loss: bool,
     yes: bool,
+    store_time: str | None = None,
 ) -> "Request":
     """Return the restore request for a new cluster; without a target, the latest state."""
     from haop.backup.from_backup import Request
@@ -85,6 +94,7 @@ def request(
         target=target,
         accept_loss=accept_loss,
         lineage=lineage,
+        store_time=parse_store_time(store_time),
         ask=partial(_ask_lineage, yes=yes),
         confirm=partial(_confirm, yes=yes),
     )

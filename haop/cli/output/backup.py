@@ -25,7 +25,7 @@ def offsite(lineages: Sequence[Lineage]) -> Result:
         {"line": each.name, "born": each.restored_at and each.restored_at.isoformat(), **_document(each.repository)}
         for each in lineages
     ]
-    empty = "the offsite store is empty, does not exist, or has another OFFSITE_PASSWORD"
+    empty = "the offsite store has no backups"
     return Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
 
 
