@@ -231,6 +231,18 @@ class Offsite(Sidecar):
         """
         return ("OFFSITE_PASSWORD",) if self.sftp else self.keys
 
+    @property
+    def store_environment(self) -> dict[str, str]:
+        """The variables with which `offsite.sh` finds the store."""
+        sftp = {"HAOP_SFTP": self.sftp, "HAOP_HOST_KEYS": ",".join(self.host_keys)} if self.sftp else {}
+        return {
+            "HAOP_STORE": self.store,
+            "HAOP_ENDPOINT": self.endpoint,
+            "HAOP_REGION": self.region,
+            "HAOP_LIMIT": self.limit,
+            **sftp,
+        }
+
     def service(self, context: SidecarContext) -> Service:
         """Return the definition of the service that uploads the backups to the offsite store.
 
@@ -244,7 +256,6 @@ class Offsite(Sidecar):
         if not secrets["key"]:
             hint = "add OFFSITE_KEY=... to .env: the user's password, or a private key in double quotes"
             raise BadConfiguration(".env: OFFSITE_KEY is missing or empty", hint=hint)
-        sftp = {"HAOP_SFTP": self.sftp, "HAOP_HOST_KEYS": ",".join(self.host_keys)} if self.sftp else {}
         return Service(
             name=self.name,
             image=self.image,
@@ -255,11 +266,7 @@ class Offsite(Sidecar):
             environment={
                 "HAOP_REPOSITORY": archive.repository,
                 "HAOP_SECRETS": "/run/secrets",
-                "HAOP_STORE": self.store,
-                "HAOP_ENDPOINT": self.endpoint,
-                "HAOP_REGION": self.region,
-                "HAOP_LIMIT": self.limit,
-                **sftp,
+                **self.store_environment,
                 # Scheduled pruning removes only files older than this.
                 "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
             },

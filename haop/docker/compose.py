@@ -88,7 +88,7 @@ class Compose:
             CommandFailed: with the last lines of its output.
         """
         with _without_env_values():
-            argv, environment = (*self._argv, *arguments), _environment() | self._engine
+            argv, environment = (*self._argv, *arguments), docker_environment() | self._engine
             watch(argv, lambda line: None if reason_without_values(line) else report(line), environment=environment)
 
     def build(
@@ -124,7 +124,7 @@ class Compose:
         if contents and self._hashed and self._hashed[0] == contents:
             return self._hashed[1]
         with _without_env_values():
-            output = run((*self._argv, "config", "--hash", "*"), environment=_environment() | self._engine).stdout
+            output = run((*self._argv, "config", "--hash", "*"), environment=docker_environment() | self._engine).stdout
         hashes = dict(line.split() for line in output.splitlines() if line.strip())
         if contents == self._contents():  # another thread may have written them meanwhile
             self._hashed = contents, hashes
@@ -143,7 +143,7 @@ def pull(image: str, engine: str | None, report: Callable[[str], None], platform
         CommandFailed: with the last lines of its output.
     """
     argv = ("docker", "pull", *([f"--platform={platform}"] if platform else []), image)
-    watch(argv, report, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
+    watch(argv, report, environment=docker_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
 def send(image: str, source: str | None, target: str | None, report: Callable[[str], None]) -> None:
@@ -153,7 +153,7 @@ def send(image: str, source: str | None, target: str | None, report: Callable[[s
         CommandFailed: with the last lines of its output.
     """
     copy = 'docker ${2:+--host "$2"} save "$1" | docker ${3:+--host "$3"} load'
-    watch(("sh", "-c", copy, "sh", image, source or "", target or ""), report, environment=_environment())
+    watch(("sh", "-c", copy, "sh", image, source or "", target or ""), report, environment=docker_environment())
 
 
 def pipe(sender: tuple[str, Sequence[str]], receiver: tuple[str, Sequence[str]]) -> None:
@@ -164,7 +164,11 @@ def pipe(sender: tuple[str, Sequence[str]], receiver: tuple[str, Sequence[str]])
     """
     start = ("docker", "run", "--rm", "--interactive", "--network=none", "--log-driver=none", "--no-healthcheck")
     commands = (shlex.join((start[0], "--host", engine, *start[1:], *rest)) for engine, rest in (sender, receiver))
-    watch(("sh", "-c", " | ".join(commands)), lambda _line: None, environment=_environment() | {"DOCKER_CONTEXT": ""})
+    watch(
+        ("sh", "-c", " | ".join(commands)),
+        lambda _line: None,
+        environment=docker_environment() | {"DOCKER_CONTEXT": ""},
+    )
 
 
 def build(
@@ -185,7 +189,7 @@ def build(
     options += [f"--target={stage}"] if stage else []
     argv = ("docker", "build", "--force-rm", "--tag", image, *options, str(folder))
     with _with_cause(report) as noting:
-        watch(argv, noting, environment=_environment() | ({"DOCKER_HOST": engine} if engine else {}))
+        watch(argv, noting, environment=docker_environment() | ({"DOCKER_HOST": engine} if engine else {}))
 
 
 @contextmanager
@@ -223,7 +227,7 @@ def check_version() -> None:
     """
     hint = "install the Compose plugin: https://docs.docker.com/compose/install/"
     try:
-        output = run(("docker", "compose", "version", "--short"), environment=_environment()).stdout.strip()
+        output = run(("docker", "compose", "version", "--short"), environment=docker_environment()).stdout.strip()
     except CommandFailed as error:
         raise Refused("`docker compose` does not work: Docker Compose v2 is not installed", hint=hint) from error
     # A build without a number, such as conda-forge's "dev", is not known to be too old.
@@ -231,5 +235,6 @@ def check_version() -> None:
         raise Refused(f"Docker Compose {output} is too old", hint=f"haop needs 2.20 or newer; {hint}")
 
 
-def _environment() -> dict[str, str]:
+def docker_environment() -> dict[str, str]:
+    """Return the variables of haop's environment that the `docker` command needs."""
     return {name: os.environ[name] for name in _PASSED_ENV if name in os.environ}

@@ -227,6 +227,11 @@ def script(name: str, spec: ClusterSpec) -> str:
     return _render(name, {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})
 
 
+def offsite_script(*, in_container: bool) -> str:
+    """Render `offsite.sh` for a command that has no project."""
+    return _render("offsite.sh", {"cluster": "", "container": in_container})
+
+
 def guard_unit(values: template_values.GuardUnit) -> str:
     """Render the systemd unit that runs the guard."""
     return _render("guard.service", values)

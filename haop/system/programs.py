@@ -45,17 +45,19 @@ def run(
     run_as: RunAs | None = None,
     environment: Mapping[str, str] | None = None,
     cwd: Path | None = None,
-    timeout: float = 60.0,
+    timeout: float | None = 60.0,
+    stdin: str | None = None,
 ) -> Completed:
-    """Run a program to its end and return its output.
+    """Run a program to its end, with the text `stdin` as its input, and return its output.
 
     Raises:
         CommandFailed: it could not be started, took longer than `timeout` seconds, or failed.
     """
     started = time.monotonic()
+    source = subprocess.DEVNULL if stdin is None else subprocess.PIPE
     try:
-        with _started(argv, environment, cwd, stderr=subprocess.PIPE, **_identity(run_as)) as child:
-            out, errors = child.communicate(timeout=timeout)
+        with _started(argv, environment, cwd, stdin=source, stderr=subprocess.PIPE, **_identity(run_as)) as child:
+            out, errors = child.communicate(stdin, timeout=timeout)
     except subprocess.TimeoutExpired as error:
         raise CommandFailed(f"{argv[0]} did not finish within {timeout:g} s") from error
     _LOG.debug("%s  %.3f s, code %d", shlex.join(argv), time.monotonic() - started, child.returncode)
