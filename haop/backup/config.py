@@ -193,6 +193,7 @@ class Offsite(Sidecar):
     endpoint: str = ""  # "": Amazon S3
     region: str = ""
     limit: str = "0"  # bytes per second, as rclone writes them; 0: none
+    include_configuration: bool = False
     port: int = 0
     image: str | None = _IMAGE
 
@@ -216,6 +217,7 @@ class Offsite(Sidecar):
             endpoint=table.matching("endpoint", _URL, "the URL of the store") or "",
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
+            include_configuration=table.flag("include_configuration", default=False),
             image=table.matching("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
         )
         table.close()
@@ -267,6 +269,7 @@ class Offsite(Sidecar):
                 "HAOP_REPOSITORY": archive.repository,
                 "HAOP_SECRETS": "/run/secrets",
                 **self.store_environment,
+                **({"HAOP_REHEARSAL": "yes"} if context.rehearsal else {}),
                 # Scheduled pruning removes only files older than this.
                 "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
             },

@@ -120,6 +120,7 @@ class Cluster:
             tunnels=spec.hosts.tunnels,
             own_network=service_network,
             manages_nodes=spec.deployment.manages_nodes,
+            rehearsal=spec.rehearsal,
             image=node_image(spec),
             max_connections=max_connections(spec.parameters),
             sidecars=spec.sidecars,

@@ -96,7 +96,7 @@ class Notify(Sidecar):
         if not context.own_network:  # there is no guard: the container observes the cluster itself
             files |= {name: (context.tls / name).read_text(encoding="utf-8") for name in CLIENT_FILES}
             files |= {
-                "heartbeat": context.secrets.get(HEARTBEAT, ""),
+                "heartbeat": "" if context.rehearsal else context.secrets.get(HEARTBEAT, ""),
                 "haop.toml": reading.normalise_text(context.text_of("haop.toml")),
                 "env.json": json.dumps({key: context.secrets[key] for key in _KEYS}),
                 "admin": context.secrets.get(ADMIN_KEY, ""),

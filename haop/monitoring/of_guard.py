@@ -37,7 +37,8 @@ def run(cluster: Cluster, await_end: Callable[[], object]) -> None:
     source = program.Source(
         view=pages,
         metrics_port=spec.guard.metrics,
-        heartbeat=None if spec.follows else cluster.secrets.values.get(HEARTBEAT),  # it would hide the source's silence
+        # A second machine's heartbeat would hide production's silence.
+        heartbeat=None if spec.follows or spec.rehearsal else cluster.secrets.values.get(HEARTBEAT),
         can_alert=can_alert,
         notifier=new_notifier if spec.notify and not has_container else None,
         servers=[partial(server.serve_socket, METRICS_SOCKET.path(cluster.project), pages.page)]

@@ -22,6 +22,7 @@ from haop.state.core.configuration import (
     ORIGINAL_COMPOSE_FILE,
     PLACEMENT,
     PRIVATE_KEY,
+    PROTECTED_CONTAINER,
     STAGED_CONFIGURATION,
     STAGED_ENV,
     TLS_FOLDER,
@@ -35,9 +36,17 @@ Files: TypeAlias = Mapping[str, bytes]  # by their relative paths
 
 TLS = TLS_FOLDER.in_project
 PACKAGE = "package-digest"
+PACKED = "configuration.json"  # the name of all files together, among the secrets of a service
 _AUTHORITY_KEY = PRIVATE_KEY.named("ca").in_project
-# Needed by no service, but by `haop join`.
-_KEPT_FOR_JOIN = (".gitignore", f"{ENV}.example", ADOPTION.in_project, ORIGINAL_COMPOSE_FILE.in_project, _AUTHORITY_KEY)
+# Needed by no service, but by `haop join` and `haop restore --from`.
+_KEPT_FOR_JOIN = (
+    ".gitignore",
+    f"{ENV}.example",
+    ADOPTION.in_project,
+    PROTECTED_CONTAINER.in_project,
+    ORIGINAL_COMPOSE_FILE.in_project,
+    _AUTHORITY_KEY,
+)
 
 
 def stage(project: Project, read_applied: Callable[[], Files]) -> None:
@@ -113,6 +122,15 @@ def files_for_guard(files: Files) -> Files:
     The guard signs no certificate.
     """
     return {name: content for name, content in files.items() if not any(map(Path(name).match, _KEPT_FOR_JOIN))}
+
+
+def secret_for(project: Project, service: str) -> bytes | None:
+    """Return the staged files that a new machine would need, packed; None unless the service is to have them."""
+    sidecar = project.spec.sidecars.get(service)
+    if not (sidecar and sidecar.include_configuration and (files := read_staged(project))):
+        return None
+    unneeded = (PLACEMENT.name, PACKAGE, ORIGINAL_COMPOSE_FILE.in_project)
+    return encode({name: content for name, content in files.items() if not any(map(Path(name).match, unneeded))})
 
 
 def restore_missing_files(root: Path, files: Files, *, only: str = "") -> list[str]:

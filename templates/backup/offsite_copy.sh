@@ -6,6 +6,7 @@ serve() {
         repeat_each_minute choose_line
         repeat_each_minute copy_backups &
         repeat_each_minute copy_former &
+        repeat_each_minute copy_configuration &
         repeat_each_minute copy_wal
         wait
         rm -f "$state"/lost "$state"/wal* "$state"/backups* "$state/partial"

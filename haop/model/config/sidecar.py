@@ -24,6 +24,7 @@ class SidecarContext:
     tunnels: bool  # whether endpoints reach the nodes through the tunnels of their hosts
     own_network: bool  # whether the nodes are on a Compose network, not on the host's network
     manages_nodes: bool = True  # else the node is the user's container, whose address only the guard knows
+    rehearsal: bool = False  # see `ClusterSpec`
     image: str  # of the nodes
     postgres: int  # their major version
     database: str
@@ -65,6 +66,7 @@ class Sidecar:
 
     host: str | None = None  # multi-host: the host of all sidecars; None: the first host
     zero_loss: bool = False  # whether commits wait until it has their WAL
+    include_configuration: bool = False  # on one machine, its secrets include the whole applied configuration
     port: int  # on this machine; 0: none
     image: str | None
 

@@ -137,6 +137,7 @@ class ClusterSpec:
     durability: Durability = Durability.ASYNC
     sync_strict: bool = False  # commits wait while no standby confirms them; otherwise they fall back to async
     environment: str = "test"
+    rehearsal: bool = False  # restored from an offsite store, and not confirmed as the successor of production
     database: str = "app"
     owner: str = "app"
     extensions: tuple[str, ...] = ()  # of that database
@@ -367,6 +368,7 @@ class ClusterSpec:
             durability=Durability(cluster.choice("durability", tuple(map(str, Durability)), "async")),
             sync_strict=cluster.flag("sync_strict", default=False),
             environment=cluster.choice("environment", ENVIRONMENTS, "test"),
+            rehearsal=cluster.flag("rehearsal", default=False),
             database=first.name,
             owner=first.owner,
             extensions=first.extensions,

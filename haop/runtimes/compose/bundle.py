@@ -24,6 +24,8 @@ RECORDS_VOLUME = "haop_records"  # the mirror of the state directory
 PROJECT_FILES = "files.json"  # in PROJECT_VOLUME
 CHANGED = ".changed"  # in a volume of secrets; its time is that of their last change
 _SECRETS_SUFFIX = "_secrets"
+# A new CA certificate has the same key, so the old one stays valid. The configuration is read anew for each upload.
+_WITHOUT_RESTART = {"ca.crt", applied.PACKED}
 
 
 def secrets_volume(service: str) -> str:
@@ -80,6 +82,9 @@ def _files_by_folder(project: Project, hba: str) -> dict[str, Files]:
         stack["pg_hba.conf"] = hba.encode() + stack["pg_hba.conf"]
     names = (*(node.name for node in spec.nodes), *spec.sidecars)
     secrets = {name: applied.read_folder(SERVICE_SECRETS.named(name).path(project)) for name in names}
+    for name in spec.sidecars:
+        if packed := applied.secret_for(project, name):
+            secrets[name] = {**secrets[name], applied.PACKED: packed}
     folders = {STACK_VOLUME: stack, **{secrets_volume(name): files for name, files in secrets.items() if files}}
     if configuration := applied.read_staged(project):
         folders[PROJECT_VOLUME] = {PROJECT_FILES: applied.encode(configuration)}
@@ -98,8 +103,7 @@ def _pack(folders: Mapping[str, Files]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
         for folder, files in sorted(folders.items()):
-            # A new CA certificate has the same key, so the old one stays valid, and no service must restart for it.
-            changed = applied.digest({name: content for name, content in files.items() if name != "ca.crt"})
+            changed = applied.digest({name: content for name, content in files.items() if name not in _WITHOUT_RESTART})
             entries = {f"{folder}.digest": f"{applied.digest(files)} {changed}\n".encode()}
             entries |= {f"{folder}/{name}": content for name, content in sorted(files.items())}
             for name, content in entries.items():

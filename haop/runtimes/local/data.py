@@ -19,6 +19,7 @@ import psutil
 
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.service import Service
+from haop.project.applied import PACKED
 from haop.runtimes import fence_marker, kept_wal
 from haop.runtimes.local import logs, preflight, processes
 from haop.state.core.runtimes import PROCESS_FOLDER
@@ -122,8 +123,8 @@ class LocalFolders:
         found = re.search(rf'"-D" "(.+?)/\.haop/local/{name}/data"', command)
         return Path(found[1]) if found else None
 
-    def prepare(self, service: Service) -> None:
-        """Create the folders and secrets of a service."""
+    def prepare(self, service: Service, configuration: bytes | None) -> None:
+        """Create the folders and secrets of a service; `configuration` is that of `applied.secret_for`."""
         service_folder, built = (
             self.root / service.name,
             service.files if service.build is None else {},
@@ -145,6 +146,10 @@ class LocalFolders:
                 private_files.ensure_folder(folder)
             for path, text in service.secrets.items():
                 private_files.write(service_folder / "secrets" / path, text)
+            if configuration:
+                private_files.write(service_folder / "secrets" / PACKED, configuration.decode())
+            else:
+                (service_folder / "secrets" / PACKED).unlink(missing_ok=True)
             for name, text in files.items():  # the servers' user may not be able to read them where they are
                 private_files.write(service_folder / "files" / name, text)
 

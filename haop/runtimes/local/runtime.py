@@ -127,7 +127,7 @@ class LocalRuntime(Runtime):
     def provide(self, services: Mapping[str, Service]) -> None:
         """Create folders, secrets and logs, owned by the servers' user."""
         for service in services.values():
-            self._folders.prepare(service)
+            self._folders.prepare(service, applied.secret_for(self._project, service.name))
 
     def create(self, services: Mapping[str, Service], step: Step) -> Sequence[str]:
         """Apply `stack/`. Create the folders and, if the servers' user needs it, a copy of PostgreSQL's package."""
@@ -192,7 +192,7 @@ class LocalRuntime(Runtime):
                 self._spawn(service)
 
     def _spawn(self, service: Service) -> None:
-        self._folders.prepare(service)
+        self.provide({service.name: service})
         argv, environment = self._program(service)
         if service.volume and service.volume.source:
             self._folders.chown_empty(Path(service.volume.source))
@@ -211,7 +211,7 @@ class LocalRuntime(Runtime):
         A running service has its files: they are not written, as the disk may be full.
         """
         if not self.data.process(service.name):
-            self._folders.prepare(service)
+            self.provide({service.name: service})
         argv, environment = self._program(service)
         done = run(
             (*argv, *arguments), run_as=self.run_as, environment=environment, cwd=Path("/"), timeout=_SCRIPT_SECONDS
@@ -232,7 +232,7 @@ class LocalRuntime(Runtime):
 
         The network is not isolated here, so the script must not use it.
         """
-        self._folders.prepare(service)
+        self.provide({service.name: service})
         argv, environment = self._program(service)
         target = self._folders.sibling(node or service.name, RESTORED)
         more = {"HAOP_PLACE": str(target), "HAOP_PASSWORD_FILE": str(target.parent / "secrets/superuser_password")}

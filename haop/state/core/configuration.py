@@ -147,3 +147,10 @@ ORIGINAL_COMPOSE_FILE = Entry(
     deleted=Deleted.BY_USER,
     secret=True,
 )
+PROTECTED_CONTAINER = Record(
+    "protected-container.json",
+    dict[str, Any],
+    about="How a protected container was defined at the last `haop up`, for `haop restore --from`.",
+    location=Location.PROJECT,
+    secret=True,
+)

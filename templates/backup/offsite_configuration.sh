@@ -1,0 +1,23 @@
+# --- The applied haop.toml, .env and certificates, for `haop restore --from`. Each version is an object of the line,
+# configuration/NUMBER-DIGEST.json, and the highest number counts. The service has the file only with the owner's consent.
+
+copy_configuration() {
+    # A version without files says that the earlier ones are outdated, as after a move to several hosts.
+    if [ -e "$HAOP_SECRETS/configuration.json" ]; then cat "$HAOP_SECRETS/configuration.json"; else echo '{}'; fi >"$state/configuration" || return 1
+    digest=$(sha256sum <"$state/configuration" | cut -c -16)
+    if grep -qsxF "$here $digest" "$state/backups.configuration"; then return; fi
+    list_store --files-only "${here}configuration" >"$state/configurations" || return 1
+    newest=$(grep -E '^[0-9]{6}-[0-9a-f]{16}[.]json$' "$state/configurations" | sort | tail -n 1)
+    if [ "${newest#*-}" != "$digest.json" ] && { [ "$newest" ] || [ -e "$HAOP_SECRETS/configuration.json" ]; }; then
+        number=$(echo "${newest%-*}" | awk '{ printf "%06d", $1 + 1 }')
+        upload "$state/configuration" "${here}configuration/$number-$digest.json" || return 1
+        log_line LOG 'copied the configuration'
+    fi
+    echo "$here $digest" >"$state/backups.configuration"
+}
+
+configuration() {  # a line: prints its newest configuration, if it has one
+    find_objects
+    objects_of_line "$1" | grep -E '^(lines/[^/]*/)?configuration/[0-9]{6}-' | tail -n 1 | download "$state/configuration"
+    find "$state/configuration" -type f -exec cat {} +
+}
