@@ -59,6 +59,8 @@ class Archive(Sidecar):
     full_seconds: float = 7 * _DAY
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
     ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
+    keep_weekly: int = 0  # backups beyond `keep_seconds`
+    keep_monthly: int = 0
     minimum: int = 2
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
@@ -81,6 +83,8 @@ class Archive(Sidecar):
             full_seconds=table.duration("full_every", 7 * _DAY),
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
+            keep_weekly=table.integer("keep_weekly", at_least=0, default=0),
+            keep_monthly=table.integer("keep_monthly", at_least=0, default=0),
             minimum=table.integer("minimum", at_least=1, default=2),
             try_seconds=table.duration("test_every", 7 * _DAY),
             zero_loss=table.flag("zero_loss", default=False),
@@ -145,6 +149,8 @@ class Archive(Sidecar):
                 "HAOP_TIMES": " ".join(self.times),
                 "HAOP_FULL": f"{self.full_seconds:.0f}",
                 "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
+                **({"HAOP_KEEP_WEEKLY": str(self.keep_weekly)} if self.keep_weekly else {}),
+                **({"HAOP_KEEP_MONTHLY": str(self.keep_monthly)} if self.keep_monthly else {}),
                 "HAOP_MINIMUM": str(self.minimum),
                 "HAOP_TRY": f"{self.try_seconds:.0f}",
                 "HAOP_ZERO_LOSS": "yes" if self.zero_loss else "",

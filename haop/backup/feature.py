@@ -303,7 +303,11 @@ def assess(
             severity=Severity.ERROR,
             node=Archive.name,
             message=f"the disk of the backups is almost full: {size(found.free_bytes or 0)} left",
-            hint=Hint("remove old backups: lower backup.keep in haop.toml, haop up, haop backup prune", "up"),
+            hint=Hint(
+                "remove old backups: lower backup.keep, keep_weekly or keep_monthly in haop.toml, haop up, "
+                "haop backup prune",
+                "up",
+            ),
         )
 
 

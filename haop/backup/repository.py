@@ -133,6 +133,8 @@ class Backup:
     kept: bool = False  # never removed
     drilled: bool = False  # the last backup that a drill restored; never removed
     passed: bool = False  # the last backup that passed a restore test or a drill; never removed
+    weekly: bool = False  # the last prune kept it for `keep_weekly`
+    monthly: bool = False
     suspect: bool = False  # a test has found damaged data in it, or in another between the same two passed tests
     intact: bool = True  # no known damage in it or its parents
 
@@ -140,6 +142,11 @@ class Backup:
     def at(self) -> datetime:
         """The start time."""
         return _start_time(self.id)
+
+    @property
+    def is_exempt(self) -> bool:
+        """Whether the backup and its parents stay beyond `keep`."""
+        return self.kept or self.drilled or self.passed or self.weekly or self.monthly
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,13 +272,15 @@ class Repository:
     def is_standalone(self, backup: Backup) -> bool:
         """Return whether a backup is exempt from pruning, while the WAL right after it is gone and later WAL exists.
 
-        It is exempt if it, or an incremental backup based on it, is marked to be kept, or was the last to be restored
-        by a drill or to pass a restore test.
+        The parents of an exempt backup count too. The WAL of further exempt backups may lie between it and the gap.
         """
         history = self.history if self.is_usable(backup) else self.history_of(backup.timeline)
         numbers, last = self.numbers(history), self.number(backup.end)
-        kept = any(backup.id in self.chain(each) for each in self.backups if each.kept or each.drilled or each.passed)
-        return kept and last + 1 not in numbers and any(number > last for number in numbers)
+        exempt = {name for each in self.backups if each.is_exempt for name in self.chain(each)}
+        for each in self.backups:
+            if each.id in exempt and history.has(each.timeline, each.end) and self.number(each.start) <= last + 1:
+                last = max(last, self.number(each.end))
+        return backup.id in exempt and last + 1 not in numbers and any(number > last for number in numbers)
 
     @property
     def ranges(self) -> tuple[Range, ...]:
@@ -537,6 +546,8 @@ def _backups(
                 kept=f"backups/{name}.keep" in texts,
                 drilled=name in texts.get("drilled", ()),
                 passed=name == tried,
+                weekly=f"{name} weekly" in texts.get("periodic", ()),
+                monthly=f"{name} monthly" in texts.get("periodic", ()),
                 suspect=name in suspects or (bool(texts.get("unsound")) and (tried in found or not has_passed)),
                 intact=unmarked and has_parent and bool(sizes.keys() - {"/backup_manifest", "/checksums"}),
             )

@@ -156,7 +156,13 @@ def _shortens_retention(project: Project, running: Project | None) -> bool:
     before, after = (each and each.spec.sidecars.get(Archive.name) for each in (running, project))
     if not (isinstance(before, Archive) and isinstance(after, Archive)) or after.keep_seconds is None:
         return False
-    return before.keep_seconds is None or after.keep_seconds < before.keep_seconds or after.minimum < before.minimum
+    return (
+        before.keep_seconds is None
+        or after.keep_seconds < before.keep_seconds
+        or after.minimum < before.minimum
+        or after.keep_weekly < before.keep_weekly
+        or after.keep_monthly < before.keep_monthly
+    )
 
 
 def _origins(cluster: Cluster) -> Iterator[Path]:

@@ -110,7 +110,8 @@ def with_protection(files: Mapping[str, str], protection: Protection, hosts: Hos
     if protection.backup:
         second = {"second_host": hosts.machines[1].name} if len(hosts.machines) > 1 else {}
         accepted = {"accept_same_disk": True} if protection.is_same_disk else {}
-        config = toml_text.with_table(config, "backup", {"repository": protection.backup, **second, **accepted})
+        keys = {"repository": protection.backup, "keep_weekly": 4, "keep_monthly": 3, **second, **accepted}
+        config = toml_text.with_table(config, "backup", keys)
     if protection.alerts:
         config = toml_text.with_table(config, "notify", {})
         env = env_file.with_values(env, {NOTIFY_URLS: protection.alerts})

@@ -77,13 +77,34 @@ expired_histories() {
     done
 }
 
-prune_histories() {  # prints those that it has removed
+use_history() {  # former/NAME; changes the variables of its shell
+    repository=$HAOP_REPOSITORY/$1
+    wal=$repository/wal backups=$repository/backups lists=$repository/names
+}
+
+expired_in_histories() {  # prints what prune_histories would remove
+    expired_histories | while read -r name; do
+        if [ "$(periodic_in "$repository/$name")" ]; then (use_history "$name"; expired_backups); else echo "$name"; fi
+    done
+}
+
+thin_history() (  # former/NAME: prunes it like the present history
+    use_history "$1"
+    removed=$(remove_expired)
+    if [ "$removed" ]; then
+        echo "$removed"
+        rm -f "$repository/offsite.finished"  # makes offsite.sh visit its line again
+    fi
+)
+
+prune_histories() {  # prints those that it has removed; of one with a weekly or monthly backup, only the expired backups go
     rm -rf "$repository/former/.expired"
     expired_histories | while read -r name; do
         if [ -d "$repository/$name/backups" ] && type flock >/dev/null 2>&1; then
             exec 7<"$repository/$name/backups"
             flock -n 7 || continue  # a restore is reading it
         fi
+        if [ "$(periodic_in "$repository/$name")" ]; then thin_history "$name"; continue; fi
         if [ -f "$repository/$name/offsite.line" ]; then cut -d ' ' -f 1 "$repository/$name/offsite.line" >>"$repository/offsite.expired" || true; fi
         mv "$repository/$name" "$repository/former/.expired"
         rm -rf "$repository/former/.expired"

@@ -5,15 +5,16 @@
 #            in that time can be restored; the HAOP_MINIMUM newest; while restore tests fail, the last that has passed one,
 #            unless the disk is low; and their parents
 #   alone    kept with only the WAL that makes it consistent: marked by an operator, or the last that has passed a drill or a
-#            restore test, or the parent of such a backup
+#            restore test, or a weekly or monthly one, or the parent of such a backup
 #   doomed   expired
-retention() {
+retention() {  # the output of periodic_backups
     tried=$(cat "$repository/tried" 2>/dev/null || true) fallback=''
     if ! disk_is_low; then fallback=$(held_backup); fi
     list_backups | awk -v since="$(timestamp_ago "$HAOP_KEEP")" -v now="$(timestamp_ago 0)" -v minimum="$HAOP_MINIMUM" \
-        -v drilled="$(cat "$repository/drilled" 2>/dev/null)" -v tried="$tried" -v fallback="$fallback" '
+        -v drilled="$(cat "$repository/drilled" 2>/dev/null)" -v tried="$tried" -v fallback="$fallback" \
+        -v periodic="$(printf '%s' "$1" | tr '\n' ' ')" '
         { id[NR] = $1; parent[$1] = $2; usable[$1] = $9 == "yes"; wal[$1] = $4 " " $5 }
-        $8 == "kept" || $1 == drilled || $1 == tried { alone[$1] = 1 }
+        $8 == "kept" || $1 == drilled || $1 == tried || index(periodic, $1) { alone[$1] = 1 }
         END {
             # After a wrong clock: a backup that is dated in the future is as old as the next one, and none is older than
             # the one before it.
@@ -47,20 +48,29 @@ keep_for_schedule() {
         END { printf "%.0f\n", keep }'
 }
 
-expired_backups() { retention | awk '$2 == "doomed" { print $1 }'; }
+expired_backups() { retention "$periodic" | awk '$2 == "doomed" { print $1 }'; }
 
 prune() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
     if [ "$unmanaged" ] && ! is_examined_server 2>/dev/null; then
         refuse 'no backup expires unless the container runs with the data of these backups'
     fi
-    if [ "${1:-}" = doomed ]; then expired_backups; expired_histories; return; fi
+    if [ "${1:-}" = doomed ]; then periodic=$(periodic_backups); expired_backups; expired_in_histories; return; fi
     require_writer
     lock_backups || refuse 'another backup is running, or backups are being removed'
     exec 8<"$backups"
     if type flock >/dev/null 2>&1 && ! flock -n 8; then refuse 'a restore is reading the backups'; fi
     held=$(held_backup)
-    fates=$(retention)
+    periodic=$(periodic_backups)
+    remove_expired
+    if [ "$held" ] && tests_fail && [ -z "$(held_backup)" ]; then
+        log_line WARNING "the disk is low: removed expired WAL after backup $held, the last that passed a restore test; that backup stays" >&2
+    fi
+    prune_histories
+}
+
+remove_expired() {  # of one history; prints the IDs of the removed backups
+    fates=$(retention "$periodic")
     printf '%s\n' "$fates" | while read -r id fate _; do  # the newest first, so a backup is deleted before its parent
         if [ "$fate" != doomed ]; then continue; fi
         mv "$backups/$id" "$backups/.$id"
@@ -69,9 +79,6 @@ prune() {
         echo "$id"
     done
     prune_wal
-    if [ "$held" ] && tests_fail && [ -z "$(held_backup)" ]; then
-        log_line WARNING "the disk is low: removed expired WAL after backup $held, the last that passed a restore test; that backup stays" >&2
-    fi
     oldest=$(printf '%s\n' "$fates" | awk '$2 == "window" { print $1 }' | sort | head -n 1)
     names_before "$oldest" | while read -r file; do rm -f "$file"; done
     if [ -f "$repository/points" ]; then
@@ -80,7 +87,7 @@ prune() {
     fi
     if [ -f "$repository/offsite.removed" ]; then tail -n 20000 "$repository/offsite.removed" | write_file "$repository/offsite.removed" || true; fi
     prune_abandoned
-    prune_histories
+    report_periodic
 }
 
 prune_wal() {  # deletes WAL before the window, except the WAL of the backups marked "alone"

@@ -22,6 +22,8 @@ KEYS = [
     ("backup.full_every", "2d", MOVE),
     ("backup.host", "b", NEITHER, HOSTS),
     ("backup.keep", "6mo", MOVE),
+    ("backup.keep_weekly", 5, MOVE),
+    ("backup.keep_monthly", 5, MOVE),
     ("backup.minimum", 5, MOVE),
     ("backup.repository", "/mnt/cañón [1]/production", MOVE),
     ("backup.second_host", "c", NEITHER, HOSTS),

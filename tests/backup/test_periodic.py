@@ -1,0 +1,165 @@
+"""Weekly and monthly backups: `backup.sh prune` on a repository of made-up files, with a made-up clock."""
+
+import os
+import shutil
+import subprocess
+from datetime import UTC, date, datetime, timedelta
+
+import pytest
+
+from haop.backup.repository import parse
+from haop.cli.output import backup as output
+from haop.project import load_folder
+from tests import support
+from tests.backup.support import with_repository
+
+pytestmark = pytest.mark.quick
+
+
+class Calendar:
+    """A repository with `keep = "7d"`, whose backups are named by their day."""
+
+    def __init__(self, folder, keys):
+        self.home, self._folder, self._segment, self._last = folder / "backups", folder, 0, "-"
+        cluster = with_repository(support.make_project(folder / "shop"), self.home, f'keep = "7d"\nminimum = 1\n{keys}')
+        self.environment = cluster.services()["backup"].environment
+        script = cluster.stack()["backup.sh"]
+        (folder / "backup.sh").write_text(
+            script.replace("    passwords)", "    keep_for_schedule) $action ;; passwords)")
+        )
+        (folder / "passfile").touch()
+        (stub := folder / "bin" / "date").parent.mkdir()
+        real = shutil.which("date")
+        stub.write_text(f'#!/bin/sh\ncase $* in *@*) exec {real} "$@" ;; esac\nexec {real} -d "$TODAY 12:00" "$@"\n')
+        stub.chmod(0o755)
+        stub.with_name("sync").symlink_to(shutil.which("true"))  # it waits for the writes of all other tests
+        (self.home / "system_identifier").write_text("7001\n")
+        (self.home / "offsite.begun").touch()
+
+    def add(self, *days, full=True, segments=2):
+        """Add a backup for each day, with that many segments of WAL; the last day becomes today."""
+        (self.home / "wal").mkdir(exist_ok=True)
+        for day in days:
+            name, first = backup_id(day), self._segment + 1
+            self._segment += segments
+            for number in range(first, self._segment + 1):
+                (self.home / "wal" / f"00000001{number:016X}.gz").write_text(name)
+            (self.home / "backups" / name).mkdir(parents=True)
+            (self.home / "backups" / name / "base.tar.gz").write_text(name)
+            ended = datetime.fromisoformat(name).astimezone(UTC).timestamp()
+            info = f"{name} {'-' if full else self._last} 1 0/{first:X}000028 0/{first:X}000100 8 {ended:.0f}\n"
+            (self.home / "backups" / f"{name}.info").write_text(info)
+            self._last, self.today = name, str(day)
+
+    def mark(self, day, suffix):
+        (self.home / "backups" / f"{backup_id(day)}.{suffix}").touch()
+
+    def run(self, *arguments, **variables):
+        own = {"PATH": f"{self._folder}/bin:{os.environ['PATH']}", "HAOP_SECRETS": self._folder, "TODAY": self.today}
+        argv, environment = ("sh", self._folder / "backup.sh", *arguments), {**self.environment, **own, **variables}
+        return subprocess.run(argv, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def prune(self, **variables):
+        """Prune, and return the days of the remaining backups of all histories."""
+        assert self.run("prune", "doomed", **variables) == self.run("prune", **variables)
+        return sorted(str(date.fromisoformat(path.name[:8])) for path in self.home.rglob("*.info"))
+
+    def state(self, *within):
+        return parse(self.run(*within, "state", "alone").splitlines())
+
+
+def backup_id(day):
+    return f"{str(day).replace('-', '')}T030000Z"
+
+
+def days_from(first, count):
+    return [date.fromisoformat(first) + timedelta(days=number) for number in range(count)]
+
+
+def test_only_a_new_project_has_weekly_and_monthly_backups(folder, haop):
+    calendar = Calendar(folder, "")
+    assert not {"HAOP_KEEP_WEEKLY", "HAOP_KEEP_MONTHLY"} & {*calendar.environment}
+    calendar.add("2024-01-01", "2024-02-01", "2024-03-01")
+    assert calendar.prune() == ["2024-02-01", "2024-03-01"]
+    assert not (calendar.home / "periodic").exists()
+    assert haop("init", "new", "--runtime", "local", "--backup", str(folder / "more")).code == 0
+    archive = load_folder(folder / "new").spec.sidecars["backup"]
+    assert (archive.keep_weekly, archive.keep_monthly) == (4, 3)
+
+
+def test_the_first_full_backup_of_a_period_stays_until_its_turn_ends(folder):
+    calendar = Calendar(folder, "keep_weekly = 2\nkeep_monthly = 3")
+    for number, day in enumerate(days_from("2023-11-30", 113)):  # from Thursday to Thursday
+        calendar.add(day, full=number % 7 == 0)
+        if number % 16 == 0:
+            calendar.run("prune")
+    kept = ["2024-01-04", "2024-02-01", "2024-02-29", "2024-03-07"]
+    assert calendar.prune() == [*kept, *map(str, days_from("2024-03-14", 8))]
+    listed = output.backups(calendar.state(), ()).document["backups"]
+    assert [(each["weekly"], each["monthly"], each["later_wal"]) for each in listed[:5]] == [
+        (False, True, False),
+        (False, True, False),
+        (True, False, False),
+        (True, True, False),
+        (False, False, True),
+    ]
+    segments = [path.read_text() for path in sorted(calendar.home.glob("wal/*"))]
+    assert segments[:5] == [*map(backup_id, kept), backup_id("2024-03-14")]
+    removed = (calendar.home / "offsite.removed").read_text()
+    assert backup_id("2023-12-07") in removed
+    assert not any(backup_id(day) in removed for day in kept)
+
+
+@pytest.mark.parametrize(("first", "monday"), [("2024-02-27", "2024-03-04"), ("2024-12-31", "2025-01-06")])
+def test_a_week_begins_on_monday(folder, first, monday):
+    calendar = Calendar(folder, "keep_weekly = 9")
+    calendar.add(*days_from(first, 8), "2025-06-01", "2025-07-01")
+    assert calendar.prune()[:-2] == [first, monday]
+
+
+def test_an_incremental_backup_stays_with_its_parents(folder):
+    calendar = Calendar(folder, "keep_weekly = 1")
+    calendar.add("2024-01-06", segments=1)
+    calendar.add(*days_from("2024-01-07", 3), full=False, segments=1)
+    calendar.add("2024-02-01", "2024-03-01")
+    assert calendar.prune()[:-2] == ["2024-01-06", "2024-01-07", "2024-01-08"]
+    found = calendar.state()  # `haop backup verify` must not miss the WAL after any of the three
+    assert [*map(found.is_standalone, found.backups)] == [True, True, True, False, False]
+
+
+def test_sound_backups_are_preferred(folder):
+    calendar = Calendar(folder, "keep_monthly = 2")
+    calendar.add(*days_from("2024-01-01", 5), *(f"2024-0{month}-01" for month in range(2, 9)))
+    for day in ("2024-01-01", "2024-03-01"):
+        calendar.mark(day, "unusable")
+    for day in ("2024-01-02", "2024-02-01"):  # a restore has gone back to an earlier time
+        calendar.mark(day, "left")
+    suspects = ("2024-01-03", "2024-04-01", "2024-05-01", "2024-06-01")
+    (calendar.home / "suspect").write_text("".join(f"{backup_id(day)}\n" for day in suspects))
+    assert calendar.prune()[:-2] == ["2024-01-04", "2024-02-01", "2024-05-01", "2024-06-01"]
+
+
+@pytest.mark.parametrize("today", ["2001-01-01", "2034-01-01"])
+def test_a_jump_of_the_clock_expires_none(folder, today):
+    calendar = Calendar(folder, "keep_monthly = 2")
+    calendar.add("2024-01-01", "2024-02-01", *days_from("2024-02-25", 8))
+    calendar.add(today)
+    assert {"2024-01-01", "2024-02-01"} <= {*calendar.prune(HAOP_KEEP=calendar.run("keep_for_schedule").strip())}
+
+
+def test_the_turns_go_on_after_an_upgrade(folder):
+    calendar = Calendar(folder, "keep_monthly = 2")
+    calendar.add("2024-01-01", "2024-02-01", "2024-02-02", "2024-02-03")
+    calendar.run("switch", "7002")
+    former = calendar.home / "former" / "7001"
+    (former / "offsite.finished").touch()
+    calendar.add("2024-02-04", "2024-03-01", "2024-04-01")
+    assert calendar.prune()[:-2] == ["2024-01-01", "2024-02-01", "2024-02-03"]  # the last one is its `minimum`
+    assert [each.monthly for each in calendar.state("in", "former/7001").backups] == [True, True, False]
+    assert backup_id("2024-02-02") in (former / "offsite.removed").read_text()
+    assert not (former / "offsite.finished").exists()
+    calendar.add("2024-05-01")
+    assert calendar.prune()[:-2] == ["2024-02-01", "2024-02-03", "2024-03-01"]
+    calendar.add("2024-06-01")
+    assert calendar.prune()[:-2] == ["2024-03-01", "2024-04-01"]
+    assert not former.exists()
