@@ -242,19 +242,27 @@ def _resumed(folder: Path, found: AdoptionRecord, options: AdoptOptions) -> tupl
     return folder, found
 
 
-def with_protection(adoption: AdoptionPlan, protection: init.Protection) -> AdoptionPlan:
+def with_protection(adoption: AdoptionPlan, protection: init.Protection, *, has_store: bool = False) -> AdoptionPlan:
     """Return the plan with the chosen backups and alerts.
 
     Raises:
         Refused: the settings of the old server do not allow them.
     """
     adoption = replace(adoption, protection=protection)
-    if protection.is_same_disk:
+    if protection.is_same_disk and not has_store:
         message = f"{protection.backup} is on the disk of the database: if it fails, both are gone"
-        hint = "later, add [offsite] to haop.toml"
+        hint = "--offsite copies the backups elsewhere, also later"
         adoption = replace(adoption, remarks=(*adoption.remarks, Remark(code="same-disk", message=message, hint=hint)))
     check_config(project_files(adoption)[CONFIG])
     return adoption
+
+
+def system_identifier(adoption: AdoptionPlan) -> str | None:
+    """Return the system identifier that the cluster will have; None if a dump gives it a new one."""
+    if adoption.dump:
+        return None
+    with connect_client() as docker:
+        return docker.sql(adoption.container, "SELECT system_identifier FROM pg_control_system()").strip()
 
 
 def project_files(adoption: AdoptionPlan) -> dict[str, str]:

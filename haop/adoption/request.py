@@ -61,6 +61,8 @@ def run(
     passwords: Sequence[str],
     operator: Operator,
     execute: Callable[..., Assessment],
+    *,
+    before_summary: Callable[[], None],
 ) -> None:
     """Ask for confirmation, run or resume the adoption with `execute`, and print its summary.
 
@@ -78,6 +80,7 @@ def run(
     with on_interrupt(operator.remark, lambda: next_steps), folder_in_hints(haop):
         assessment = execute(root, plan, operator, passwords)
     _report(operator, assessment, "the data are in the cluster", f"; to go back: {haop} adopt --undo", haop)
+    before_summary()
     operator.remark("")
     for line in summary.lines(load(root).spec, assessment, haop):
         operator.remark(line)

@@ -24,10 +24,15 @@ def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]
     if has_backups:
         is_pending = any(finding.code == "backup-none" for finding in assessment.findings)
         yield f"  - deleted data: continuous backups{', once the first one is complete' if is_pending else ''}"
+    if "offsite" in spec.sidecars:
+        yield "  - the loss of the data with this machine: the offsite store, and its recovery file"
     if spec.notify and not alerts_fail:
         yield f"  - unnoticed failures: alerts, if your address works: {haop} notify test"
     yield "not protected against:"
-    yield "  - the loss of this machine or its disk: all nodes are on it"
+    if "offsite" in spec.sidecars:
+        yield "  - an outage of this machine: all nodes are on it"
+    else:
+        yield "  - the loss of this machine or its disk: all nodes are on it"
     if not has_backups:
         yield "  - deleted data: no backups; see [backup] in haop.toml"
     if not spec.notify:

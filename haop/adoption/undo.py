@@ -17,6 +17,7 @@ from haop.adoption.facts import MOVED_NOTE, OldContainer, OldServer
 from haop.adoption.unfinished import undone_marker
 from haop.application import compose_project, database_service, override_file, override_text, stopping
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
+from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.repository import local_time
 from haop.cluster import Cluster, row_counters
 from haop.engines.base import ignore_event
@@ -133,6 +134,7 @@ def kept_data(cluster: Cluster, record: AdoptionRecord) -> str | None:
 def password_files(root: Path, spec: ClusterSpec) -> list[Path]:
     """Return the files and folders of the project that have passwords or keys."""
     patterns = [ENV, SECRETS_FOLDER.in_project, TLS_FOLDER.in_project, ORIGINAL_COMPOSE_FILE.in_project]
+    patterns += [RECOVERY_FILE.in_project, FORMER_RECOVERY_FILES.in_project]
     if rules.shown_settings(spec) != spec.parameters:
         patterns.append(f"{CONFIG}*")
     return [path for pattern in patterns for path in sorted(root.glob(pattern))]

@@ -28,6 +28,7 @@ from haop.state.core import replacement
 from haop.state.core.replacement import Replacement, Task
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.backup.repository import Health
@@ -68,10 +69,12 @@ class BackupFeature(Feature):
             _renew_passwords(cluster, name)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Delete the staged data directory that an interrupted restore has left."""
+        """Delete the staged data directory that an interrupted restore has left, and update the recovery file."""
         from haop.backup.recovery import discard_staged_data  # noqa: PLC0415 - see above
 
         discard_staged_data(cluster, progress)
+        if Offsite.name in cluster.project.spec.sidecars:
+            _update_recovery_file(cluster)
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
@@ -175,6 +178,18 @@ def _without_stale_times(found: "Health", promoted_at: datetime) -> "Health":
     if found.offsite_synced_at and found.offsite_synced_at < promoted_at:
         found = replace(found, offsite_synced_at=None)
     return replace(found, newest=None)
+
+
+def _update_recovery_file(cluster: Cluster) -> None:
+    from haop.backup.store import recovery_file  # noqa: PLC0415 - see above
+
+    project = cluster.project
+    if not project.uses_folder or project.lacks_applied_env:
+        return
+    with tolerated("the recovery file of the offsite store was not written", OSError):
+        if recovery_file.update(project):
+            message = "the offsite store has a new recovery file; copy it elsewhere, in place of any earlier one: %s"
+            _LOG.warning(message, recovery_file.path_of(project))
 
 
 def _renew_passwords(cluster: Cluster, name: str) -> None:

@@ -22,3 +22,18 @@ TABLE_RESTORES = Entry(
     deleted=Deleted.BY_USER,
     secret=True,
 )
+RECOVERY_FILE = Entry(
+    "*-recovery.env",
+    about="The address and the secrets of the offsite store: the one file to keep elsewhere.",
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
+)
+FORMER_RECOVERY_FILES = Entry(
+    "former-stores",
+    about="The recovery files from before a change of the store or of its password.",
+    kind=Kind.TREE,
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
+)

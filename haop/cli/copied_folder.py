@@ -16,7 +16,7 @@ from haop.state.record import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
 DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
-    "adopt": ("afresh", "undo", "use_files", "discard_files"),
+    "adopt": ("afresh", "undo", "use_files", "discard_files", "offsite"),
     "backup prune": (),
     "backup unkeep": (),
     "down": ("volumes",),
@@ -25,7 +25,7 @@ DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
     "drill suite": (),
     "follow": (),
     "move": (),
-    "protect": ("undo", "accept_data"),
+    "protect": ("undo", "accept_data", "offsite"),
     "rebuild": (),
     "rejoin": (),
     "restore": (),

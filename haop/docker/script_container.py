@@ -11,10 +11,11 @@ from haop.system import programs, progress
 _OPTIONS = ("--rm", "--interactive", "--init", "--log-driver=none", "--no-healthcheck", "--cap-drop=ALL", "--user=0")
 
 
-def run(image: str, script: str) -> str:
+def run(image: str, script: str, network: str | None = None) -> str:
     """Run a script in a container of an image, which is pulled if it is missing, and return the script's output.
 
-    The script is the shell's standard input, so Docker stores and shows nothing of it.
+    The script is the shell's standard input, so Docker stores and shows nothing of it. The container joins
+    `network` if that exists, and else Docker's default network.
 
     Raises:
         CommandFailed: the pull or the script has failed.
@@ -24,10 +25,12 @@ def run(image: str, script: str) -> str:
     with closing(containers.client) as client:
         if not containers.has_image(image):
             compose.pull(image, None, progress.show)
+        joins = [f"--network={network}"] if network and containers.have_networks(network) else []
         argv = (
             "docker",
             "run",
             *_OPTIONS,
+            *joins,
             f"--name={name}",
             "--env=TINI_KILL_PROCESS_GROUP=1",
             "--entrypoint=sh",

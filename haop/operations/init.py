@@ -92,8 +92,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
         raise Refused(f"--engine {options.engine} does not run on --runtime {options.runtime}", hint="omit --runtime")
     if options.hosts and options.engine != "patroni":
         raise Refused("--host needs --engine patroni", hint="over several hosts a majority decides: --engine patroni")
-    fixed = "hosts" if options.engine == "patroni" else "local" if options.bindir else None
-    wanted = options.runtime or fixed
+    wanted = _wanted_runtime(options)
     chosen = None if wanted else _choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
     files = with_protection(rendering.project_files(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
@@ -102,6 +101,15 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
         project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=detail)
         render.refresh(Cluster.of(project))
     return InitResult(load_folder(folder), created=True, runtime_reason=chosen.reason if chosen else None)
+
+
+def runs_in_containers(options: InitOptions) -> bool:
+    """Return whether a project with these options would run in containers."""
+    return DEPLOYMENTS[_wanted_runtime(options) or _choose_runtime().runtime].in_containers
+
+
+def _wanted_runtime(options: InitOptions) -> str | None:
+    return options.runtime or ("hosts" if options.engine == "patroni" else "local" if options.bindir else None)
 
 
 def with_protection(files: Mapping[str, str], protection: Protection, hosts: HostsSpec = NO_HOSTS) -> dict[str, str]:

@@ -13,7 +13,9 @@ from haop.application import gitignore
 from haop.backup import commands, folder, post_restore
 from haop.backup.config import Archive, Offsite
 from haop.backup.layout import SWITCHING
+from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.service import BackupService, concise_errors
+from haop.backup.store import recovery_file
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
@@ -172,14 +174,17 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
             left += setup.remove(runtime.server.client(), cluster.secrets)
     runtime.stack.containers.untag(f"{IMAGE_PREFIX}{spec.name}")
     left += [f"the volume {name}, with the data from before a restore" for name in runtime.kept_volumes()]
+    recovery_file.update(cluster.project)
+    recovery_files = [path for each in (RECOVERY_FILE, FORMER_RECOVERY_FILES) for path in root.glob(each.in_project)]
+    left += [f"{path}, which opens the offsite backups" for path in recovery_files]
     if (root / UNDONE_CONFIG).exists():
         shutil.rmtree(root / STACK, ignore_errors=True)
         kept = f"its settings, the passwords in {ENV} (also any OFFSITE_PASSWORD), and any saved WAL in {DOT_HAOP}"
         return [*left, f"the former cluster's files in {root}: {kept}"]
-    for name in (STACK, DOT_HAOP):
-        shutil.rmtree(root / name, ignore_errors=True)
-    if cluster.secrets.values.get("OFFSITE_PASSWORD"):
-        return [*left, f"{CONFIG} and {ENV} in {root}: only OFFSITE_PASSWORD opens the offsite backups"]
+    shutil.rmtree(root / STACK, ignore_errors=True)
+    _empty_except(root / DOT_HAOP, recovery_files)
+    if recovery_files or cluster.secrets.values.get("OFFSITE_PASSWORD"):
+        return [*left, f"{CONFIG} and {ENV} in {root}, with any OFFSITE_PASSWORD"]
     if keys := chosen_passwords(cluster.secrets.values):
         return [*left, f"{CONFIG} and {ENV} in {root}: haop adopt has set {' and '.join(keys)} in the database"]
     for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME):
@@ -187,6 +192,14 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
     with suppress(OSError):  # it has files of the user
         root.rmdir()
     return left
+
+
+def _empty_except(parent: Path, kept: list[Path]) -> None:
+    """Delete a folder, or all its other entries if some are kept."""
+    for path in {*parent.iterdir()} - {*kept} if kept else {parent}:
+        shutil.rmtree(path, ignore_errors=True)
+        with suppress(OSError):
+            path.unlink()
 
 
 def additions(inside: ContainerClient) -> Additions:

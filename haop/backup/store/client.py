@@ -30,6 +30,7 @@ class StoreClient:
     access: StoreAccess
     in_container: bool | None = None  # where the offsite service will run; None: unknown
     image: str | None = None  # None: the default of `[offsite]`
+    network: str | None = None  # Docker's network of the offsite service, if there is one already
 
     def run(self, *arguments: str) -> str:
         """Run a command of `offsite.sh` with an empty repository, and return its output.
@@ -42,7 +43,7 @@ class StoreClient:
         script = self._script(arguments, in_container=uses_docker)
         with concise_errors():
             if uses_docker:
-                return script_container.run(self.image or str(self.access.offsite.image), script)
+                return script_container.run(self.image or str(self.access.offsite.image), script, self.network)
             return programs.run(("sh", "-s"), stdin=script, timeout=None).stdout
 
     def _uses_docker(self) -> bool:

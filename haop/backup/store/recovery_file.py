@@ -2,13 +2,60 @@
 
 import codecs
 import re
+from collections.abc import Mapping
 from pathlib import Path
 
-from haop.backup.store.access import STORE, VARIABLES, normalised_url
+from haop.backup.config import Offsite
+from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
+from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, VARIABLES, normalised_url, project_variables
 from haop.errors import Refused
-from haop.project import env_file
+from haop.project import ENV, Project, env_file
+from haop.system import state_file
+from haop.system.clock import SYSTEM_CLOCK
 
 _MOST_BYTES = 2**20
+_HEADER = """# The recovery file of {name}, written by haop. Keep it secret, and not only on the database's machine.
+# After the loss of that machine, put this file into the application's folder, or into an empty one, and run:
+#
+#   haop restore --from {file}
+#
+"""
+
+
+def path_of(project: Project) -> Path:
+    """Return the path of a project's recovery file."""
+    return RECOVERY_FILE.named(project.spec.name).path(project)
+
+
+def variables(project: Project) -> dict[str, str]:
+    """Return the store's variables that a project's configuration has."""
+    return project_variables(project.config, project.text(ENV))
+
+
+def update(project: Project) -> bool:
+    """Write the recovery file of a project with a store, if it is missing or outdated. Return whether it was.
+
+    The file of another store or password is set aside: nothing else may open those backups.
+    """
+    if Offsite.name not in project.spec.sidecars:
+        return False
+    path, wanted = path_of(project), variables(project)
+    content = path.read_bytes() if path.exists() else b""
+    present = _parse(content.decode(errors="replace"))
+    if present == wanted:
+        return False
+    state_file.make_folder(path.parent, mode=0o755)
+    if PASSWORD in present and any(present.get(name) != wanted.get(name) for name in (STORE, ENDPOINT, PASSWORD)):
+        state_file.make_folder(former := FORMER_RECOVERY_FILES.path(project), mode=0o700)
+        state_file.replace(former / f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}-{path.name}", content, mode=0o600)
+    state_file.replace(path, render(project.spec.name, wanted), mode=0o600)
+    return True
+
+
+def render(name: str, values: Mapping[str, str]) -> str:
+    """Return the text of the recovery file of the cluster with this name."""
+    lines = (f"{variable}={_quoted(value)}\n" for variable, value in values.items())
+    return _HEADER.format(name=name, file=RECOVERY_FILE.named(name).name) + "".join(lines)
 
 
 def read(path: Path) -> dict[str, str]:
@@ -37,6 +84,13 @@ def find(folder: Path, url: str) -> dict[str, str]:
     if any(values != first for values in found.values()):
         raise Refused(f"{' and '.join(found)} differ for {url}", hint="name the right file in place of the URL")
     return first
+
+
+def _quoted(value: str) -> str:
+    """Quote a value for both a shell and dotenv, which takes a backslash for an escape even within single quotes."""
+    if not re.search(r"['\\]", value):
+        return f"'{value}'"
+    return '"' + re.sub(r'[\\"$`]', r"\\\g<0>", value) + '"'
 
 
 def _parse(text: str) -> dict[str, str]:

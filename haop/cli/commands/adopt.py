@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from shlex import quote
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands import protection_options
-from haop.cli.commands.protection_options import BackupOption
+from haop.cli.commands.protection_options import BackupOption, OffsiteOption
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from haop.adoption.plan import AdoptOptions
     from haop.adoption.repair import RepairPlan
     from haop.application.adoption_record import AdoptionRecord
+    from haop.cli.commands.offsite_option import OffsiteSetup
 
 _NODES = 2
 
@@ -60,6 +62,7 @@ def adopt(
         str | None, typer.Option(help="For 14 and older: the cluster's image; default: the official one.")
     ] = None,
     backup: BackupOption = None,
+    offsite: OffsiteOption = None,
     stop_with_stack: Annotated[
         bool | None,
         typer.Option(help="Stop and start the nodes with the service; a terminal asks, with --yes the default is no."),
@@ -87,7 +90,8 @@ def adopt(
     and exits with code 2. On a terminal, and without --yes, it also asks for a folder for backups, for an address for
     alerts, and whether the nodes shall stop with your stack.
 
-    After haop protect, the cluster keeps that folder, its backups and its alerts.
+    After haop protect, the cluster keeps that folder, its backups and its alerts. --offsite works as for haop protect,
+    also on a stack that is adopted already.
 
     Compose reads no override file with -f. If you give that option, or a script of the folder has it, haop appends its
     lines to a file that is read. For a service that is adopted, the command restores haop's lines and folder.
@@ -100,6 +104,7 @@ def adopt(
     Examples:
       haop adopt db --dry-run
       haop adopt db --backup /mnt/backups/shop
+      haop adopt db --backup /mnt/backups/shop --offsite s3://backups/shop
       haop adopt db -f compose.yaml -f production.yaml
       haop adopt db --nodes 3
       haop adopt db --postgres 17
@@ -110,7 +115,7 @@ def adopt(
     """
     actions = {"--undo": undo, "--use-files": use_files, "--discard-files": discard_files, "--afresh": afresh}
     if chosen := [action for action, is_given in actions.items() if is_given]:
-        settings = (directory, name, first_port, database, passfile, postgres, image, backup, stop_with_stack)
+        settings = (directory, name, first_port, database, passfile, postgres, image, backup, offsite, stop_with_stack)
         _require_single_action(
             chosen, has_settings=bool(file) or nodes not in {None, _NODES} or any(each is not None for each in settings)
         )
@@ -124,18 +129,21 @@ def adopt(
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
     from haop.adoption import lost_folder, repair, request
     from haop.adoption import plan as planning
-    from haop.adoption.adopt import execute
     from haop.adoption.late_options import LateOptions
     from haop.application.adoption_record import AdoptionRecord
+    from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output import adopt as results
-    from haop.protect import ladder
+    from haop.cli.output.store_setup import with_plan
 
     base, files = planning.resolve_compose_files(container, folder(ctx), file or ())
     become_owner((base / (directory or "")).resolve())
     backups = Path(os.path.realpath(folder(ctx) / os.path.expanduser(backup))) if backup else None  # noqa: PTH111 - it never raises
     late = LateOptions(nodes=nodes, backup=backups, name=name, database=database, first_port=first_port)
+    store = OffsiteSetup(ctx, offsite, folder(ctx), may_ask=not (yes or as_json), dry_run=dry_run)
     if not directory and (lost := lost_folder.find_lost_folder(container, base)):
-        _repair(repair.plan(lost.root, lost.record, files, lost), late, dry_run=dry_run, yes=yes, as_json=as_json)
+        _repair(
+            repair.plan(lost.root, lost.record, files, lost), late, store, dry_run=dry_run, yes=yes, as_json=as_json
+        )
         return
     may_ask = not (yes or dry_run or as_json)
     passwords = planning.read_passfile(passfile) if passfile else ()
@@ -154,21 +162,61 @@ def adopt(
     root, plan = _plan(ctx, container, base, directory, options, late)
     is_done = request.is_complete(plan)
     if isinstance(plan, AdoptionRecord) and plan.override and is_done:
-        _repair(repair.plan(root, plan, files), late, dry_run=dry_run, yes=yes, as_json=as_json)
+        _repair(repair.plan(root, plan, files), late, store, dry_run=dry_run, yes=yes, as_json=as_json)
         return
     if isinstance(plan, AdoptionRecord):
         _warn_of_late_options(late, root, plan)
     elif not plan.was_protected:
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
-        plan = planning.with_protection(plan, protection)
+        plan = planning.with_protection(plan, protection, has_store=offsite is not None)
+    _test_store(store, root, plan)
     named_alone, haop = None if directory else container, request.command_prefix(root, plan)
     if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
-        show(results.planned(plan, named_alone, haop), as_json)
+        show(with_plan(results.planned(plan, named_alone, haop), store.plan), as_json)
     else:
-        show(results.short_plan(plan, named_alone, haop, request.short_path(root)), as_json)
-    if not (dry_run or is_done):
-        request.run(root, plan, passwords, Terminal(yes), ladder.execute if plan.was_protected else execute)
-    show(results.adopted(root, plan, done=is_done or not dry_run), as_json)
+        show(with_plan(results.short_plan(plan, named_alone, haop, request.short_path(root)), store.plan), as_json)
+    if not dry_run:
+        _run(root, plan, passwords, store, Terminal(yes))
+    _show_result(results.adopted(root, plan, done=is_done or not dry_run), store, as_json=as_json)
+
+
+def _run(
+    root: Path,
+    plan: "AdoptionPlan | AdoptionRecord",
+    passwords: Sequence[str],
+    store: "OffsiteSetup",
+    terminal: Terminal,
+) -> None:
+    from haop.adoption import request
+    from haop.adoption.adopt import execute
+    from haop.protect import ladder
+
+    if request.is_complete(plan):
+        store.confirm_replacement(terminal)
+        store.turn_on(root)
+    else:
+        run = ladder.execute if plan.was_protected else execute
+        request.run(root, plan, passwords, terminal, run, before_summary=lambda: store.turn_on(root))
+
+
+def _test_store(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
+    from haop.adoption.facts import AdoptionPlan
+    from haop.adoption.plan import system_identifier
+    from haop.backup.store.setup import Owner
+    from haop.cluster import Cluster
+    from haop.project import load_folder
+
+    if isinstance(plan, AdoptionPlan) and not plan.was_protected:
+        store.require_backups(plan.protection.backup)
+        store.test(Owner(identifier=lambda: system_identifier(plan)))
+    elif store.text is not None:
+        store.test_for(Cluster.of(load_folder(root)))
+
+
+def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> None:
+    from haop.cli.output.store_setup import with_plan, with_result
+
+    show(with_plan(result, store.plan) if store.dry_run and as_json else with_result(result, store.result), as_json)
 
 
 def _plan(
@@ -201,18 +249,27 @@ def _plan(
     return root, planning.with_protection(ladder.of_protected(plan, chosen), protection)
 
 
-def _repair(plan: "RepairPlan", late: "LateOptions", *, dry_run: bool, yes: bool, as_json: bool) -> None:
+def _repair(
+    plan: "RepairPlan", late: "LateOptions", store: "OffsiteSetup", *, dry_run: bool, yes: bool, as_json: bool
+) -> None:
     from haop.adoption import request
     from haop.cli.output import adopt as results
+    from haop.cli.output.store_setup import with_plan
 
     if not plan.lost:
         _warn_of_late_options(late, plan.root, plan.record)
-    show(results.repair_plan(plan, request.command_prefix(plan.root, plan.record)), as_json)
+        _test_store(store, plan.root, plan.record)
+    show(with_plan(results.repair_plan(plan, request.command_prefix(plan.root, plan.record)), store.plan), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
         if plan.lost:  # haop.toml was missing before
             _warn_of_late_options(late, plan.root, plan.record)
-    show(results.repaired(plan, done=not (plan.problem and dry_run)), as_json)
+            _test_store(store, plan.root, plan.record)
+            show(with_plan(Result(), store.plan), as_json)
+    if not dry_run:
+        store.confirm_replacement(Terminal(yes))
+        store.turn_on(plan.root)
+    _show_result(results.repaired(plan, done=not (plan.problem and dry_run)), store, as_json=as_json)
 
 
 def _warn_of_late_options(late: "LateOptions", root: Path, record: "AdoptionRecord") -> None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands import protection_options
-from haop.cli.commands.protection_options import BackupOption
+from haop.cli.commands.protection_options import BackupOption, OffsiteOption
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
@@ -15,7 +15,9 @@ from haop.errors import Refused
 from haop.model.hint import Hint
 
 if TYPE_CHECKING:
+    from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cluster import Cluster
+    from haop.operations.status import Assessment
     from haop.protect.ladder import Undone
     from haop.protect.plan import Plan
 
@@ -30,6 +32,7 @@ def protect(
     ctx: typer.Context,
     container: Annotated[str | None, typer.Argument(metavar="CONTAINER", help="Compose service or container.")] = None,
     backup: BackupOption = None,
+    offsite: OffsiteOption = None,
     name: Annotated[str | None, typer.Option(help="Name of haop's folder and containers; default: PROJECT-ha.")] = None,
     database: Annotated[
         str | None, typer.Option(help="Database of haop psql and of restored tables; default: POSTGRES_DB.")
@@ -50,6 +53,10 @@ def protect(
     the plan and asks first; on a terminal it also asks for an address for alerts. It ends with the first backup. If it
     is interrupted, run the same command again.
 
+    --offsite also copies the backups, haop.toml and .env to a store, encrypted; you can add it later. It reads
+    OFFSITE_KEY_ID, OFFSITE_KEY and OFFSITE_ENDPOINT from the environment, or asks. It tests the store first, and ends
+    with the recovery file: keep that file elsewhere.
+
     For automatic failover, run haop adopt later: the same backups go on. After haop adopt --undo, this
     command goes on with the cluster's backups and alerts, and needs no --backup.
 
@@ -61,20 +68,23 @@ def protect(
       haop protect db --backup /mnt/backups/shop --dry-run
       haop protect db --backup /mnt/backups/shop
       haop protect shop-postgres --backup /mnt/backups/shop --yes
+      haop protect db --backup /mnt/backups/shop --offsite s3://backups/shop
+      haop protect --offsite s3://backups/shop
       haop protect --accept-data
       haop protect --undo
     """
-    from haop.cli.output import protect as results
+    from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.project import location
     from haop.protect import command, ladder, plan
 
-    if (undo or accept_data) and ((undo and accept_data) or {backup, name, database} != {None}):
+    if (undo or accept_data) and ((undo and accept_data) or {backup, offsite, name, database} != {None}):
         raise Refused(
             "--undo and --accept-data take no other settings, nor each other", hint="see: haop protect --help"
         )
-    if not (container or undo or accept_data):
+    if not (container or undo or accept_data or (offsite and not (backup or name))):
         raise Refused("name the Compose service or the container", hint=_EXAMPLE)
     base, found = folder(ctx), None
+    store = OffsiteSetup(ctx, offsite, base, may_ask=not (yes or as_json), dry_run=dry_run)
     if container:
         found = plan.find_container(container, base)
         root = plan.project_folder(found, base, name, backup)
@@ -87,9 +97,18 @@ def protect(
             become_owner(base.resolve())
             terminal, undone = Terminal(yes), ladder.find_undone(found, base, name)
             if undone and plan.is_repository(ladder.protection_of(undone.project.spec).backup, base, backup):
-                _go_on(undone, *ladder.plan_return(undone, found, database), terminal, dry_run=dry_run, as_json=as_json)
+                _go_on(
+                    undone,
+                    *ladder.plan_return(undone, found, database),
+                    store,
+                    terminal,
+                    dry_run=dry_run,
+                    as_json=as_json,
+                )
             else:
-                _begin(plan.examine(found, root, database), base, backup, terminal, dry_run=dry_run, as_json=as_json)
+                _begin(
+                    plan.examine(found, root, database), base, backup, store, terminal, dry_run=dry_run, as_json=as_json
+                )
             return
         ctx.find_root().obj = root
     cluster = open_cluster(ctx, changing="protect", reads=Reads.APPLIED if undo else Reads.FOLDER)
@@ -100,18 +119,53 @@ def protect(
         _accept_data(cluster, Terminal(yes), dry_run=dry_run, as_json=as_json)
     else:
         _require_same_options(cluster, base, backup, database)
-        show(
-            results.sentence(f"{cluster.project.root} protects {cluster.project.spec.container}", is_last=dry_run),
-            as_json,
-        )
-        if not dry_run:
-            show(results.protected(*command.resume(cluster, Terminal(yes))), as_json)
+        _resume(cluster, store, Terminal(yes), dry_run=dry_run, as_json=as_json)
+
+
+def _resume(cluster: "Cluster", store: "OffsiteSetup", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
+    from haop.cli.output import protect as results
+    from haop.cli.output.store_setup import with_plan
+    from haop.protect import command
+
+    root = cluster.project.root
+    if store.text is not None:
+        command.require_running(cluster)
+    store.test_for(cluster)
+    sentence = results.sentence(f"{root} protects {cluster.project.spec.container}", is_last=dry_run)
+    show(with_plan(sentence, store.plan), as_json)
+    if not dry_run:
+        store.confirm_replacement(terminal)
+        done = command.resume(store.configure(cluster), terminal)
+        store.await_copy(root)
+        _show_result(*done, store, as_json=as_json)
+
+
+def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSetup", *, as_json: bool) -> None:
+    from haop.cli.output import protect as results
+    from haop.cli.output.store_setup import with_result
+    from haop.cluster import Cluster
+    from haop.operations import status
+    from haop.project import load
+
+    if store.result:
+        cluster = Cluster.of(load(cluster.project.root))
+        assessment = status.observe(cluster)
+    show(with_result(results.protected(cluster, assessment), store.result), as_json)
 
 
 def _begin(
-    planned: "Plan", base: Path, backup: str | None, terminal: Terminal, *, dry_run: bool, as_json: bool
+    planned: "Plan",
+    base: Path,
+    backup: str | None,
+    store: "OffsiteSetup",
+    terminal: Terminal,
+    *,
+    dry_run: bool,
+    as_json: bool,
 ) -> None:
+    from haop.backup.store.setup import Owner
     from haop.cli.output import protect as results
+    from haop.cli.output.store_setup import with_plan
     from haop.operations import init
     from haop.protect import command, plan
     from haop.system.dialogue import on_interrupt
@@ -119,30 +173,46 @@ def _begin(
     may_ask = not (terminal.assumes_yes or dry_run or as_json)
     protection = protection_options.choose(backup, base, planned.root, may_ask=may_ask, warns=False, needs_backups=True)
     if not protection.backup:
+        store.require_backups(None)
         raise Refused("name a folder for the backups with --backup, best on another disk", hint=_EXAMPLE)
     plan.require_own_backups(planned, protection.backup)
     init.require_room(planned.root, command.project_files(planned, protection))
-    show(results.plan(planned, protection, is_last=dry_run), as_json)
+    store.test(Owner(identifier=lambda: planned.facts.system))
+    show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
         with on_interrupt(
             terminal.remark, lambda: "to go on, run the same command again; to go back: haop protect --undo"
         ):
             done = command.protect(planned, protection, terminal)
-        show(results.protected(*done), as_json)
+        store.turn_on(planned.root)
+        _show_result(*done, store, as_json=as_json)
 
 
 def _go_on(
-    undone: "Undone", planned: "Plan", files: dict[str, str], terminal: Terminal, *, dry_run: bool, as_json: bool
+    undone: "Undone",
+    planned: "Plan",
+    files: dict[str, str],
+    store: "OffsiteSetup",
+    terminal: Terminal,
+    *,
+    dry_run: bool,
+    as_json: bool,
 ) -> None:
+    from haop.backup.store.setup import Owner
     from haop.cli.output import protect as results
+    from haop.cli.output.store_setup import with_plan
     from haop.protect import ladder
 
+    store.test(Owner(project=undone.project, identifier=lambda: planned.facts.system))
     show(results.sentence(f"the backups and alerts of {undone.project.root.name} go on", is_last=False), as_json)
-    show(results.plan(planned, ladder.protection_of(undone.project.spec), is_last=dry_run), as_json)
+    protection = ladder.protection_of(undone.project.spec)
+    show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
-        show(results.protected(*ladder.go_on(undone, files, terminal)), as_json)
+        done = ladder.go_on(undone, files, terminal)
+        store.turn_on(undone.root)
+        _show_result(*done, store, as_json=as_json)
 
 
 def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, database: str | None) -> None:

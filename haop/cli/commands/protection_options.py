@@ -1,5 +1,6 @@
 """A new project's folder for backups and its address for alerts, from an option or a question."""
 
+import re
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -12,9 +13,25 @@ from haop.errors import BadConfiguration, Refused
 if TYPE_CHECKING:
     from haop.operations.init import Protection
 
+
+def _refuse_url(text: str | None) -> str | None:
+    if text and re.match(r"\s*\w+://", text):
+        hint = "a store gets a copy of that folder: --backup /mnt/backups/shop --offsite URL"
+        raise Refused("--backup: expected a folder, not a URL", hint=hint)
+    return text
+
+
 BackupOption = Annotated[
     str | None,
-    typer.Option(metavar="DIR", help="Folder for continuous backups, best on another disk; a terminal asks for it."),
+    typer.Option(
+        metavar="DIR",
+        callback=_refuse_url,
+        help="Folder for continuous backups, best on another disk; a terminal asks for it.",
+    ),
+]
+OffsiteOption = Annotated[
+    str | None,
+    typer.Option(metavar="URL", help="Store for an encrypted copy: s3://BUCKET/PREFIX or sftp://USER@HOST/FOLDER."),
 ]
 
 
@@ -64,7 +81,7 @@ def choose(
     if chosen.is_same_disk and warns:
         Terminal().warn(
             f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
-            "later, add [offsite] to haop.toml",
+            "--offsite copies the backups elsewhere; for a project that exists, see [offsite] in haop.toml",
         )
     return Protection(chosen.backup, chosen.is_same_disk, _ask_address() if asks else None)
 
@@ -75,6 +92,7 @@ def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_h
 
     if not text.strip():
         raise Refused("--backup: no folder is named", hint="for example: --backup /mnt/backups/shop")
+    _refuse_url(text)
     if is_remote:
         return Protection(backup=text)
     path = folder.check_new(base, text, project, may_have_backups=may_have_backups)

@@ -75,7 +75,7 @@ def _next_steps(cluster: Cluster) -> Iterator[str]:
     else:
         yield "  test an alert:  haop notify test"
     if Offsite.name not in project.spec.sidecars:
-        yield f"  keep a copy:    see [offsite] in {project.root.name}/haop.toml"
+        yield "  keep a copy:    haop protect --offsite s3://BUCKET/PREFIX"
 
 
 def undone(container: str, left: Sequence[str]) -> Result:

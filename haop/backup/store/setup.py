@@ -1,0 +1,154 @@
+"""`--offsite`: tests a store, gives it to a project, and waits for the first copy."""
+
+import secrets
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from haop.backup import commands
+from haop.backup.config import Offsite
+from haop.backup.service import OffsiteStore
+from haop.backup.store import recovery_file
+from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_sftp
+from haop.backup.store.client import StoreClient
+from haop.cluster import Cluster
+from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.operations import render
+from haop.operations.apply import save_edits
+from haop.project import CONFIG, Edit, Project, toml_text
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_FIRST_COPY_SECONDS = 150.0  # two rounds of the service, and the upload of a small backup
+_CONSENT = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"include_configuration": True}))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Owner:
+    """The database that shall use a store."""
+
+    project: Project | None = None  # None: it has none yet
+    identifier: Callable[[], str | None] = lambda: None  # asks for its system identifier; None: a new database
+    in_container: bool = True  # where its offsite service runs
+    is_over_hosts: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StorePlan:
+    """A store that has passed its test."""
+
+    access: StoreAccess
+    includes_configuration: bool
+    is_password_new: bool
+    refuses_deletion: bool
+    replaces: str | None  # the URL of the project's present store, if that is another one
+
+
+@dataclass(frozen=True, slots=True)
+class StoreResult:
+    """A store that a project uses."""
+
+    url: str
+    recovery_file: Path
+    has_backup: bool
+
+
+def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool) -> StorePlan:
+    """Test a store with a read and, if `writes`, a write. Choose a password if it has none. Changes no project.
+
+    Raises:
+        Refused: the test has failed, or the store has anything else than this database's backups.
+    """
+    present = recovery_file.variables(owner.project) if owner.project else {}
+    is_present = (present.get(STORE), present.get(ENDPOINT, "")) == (access.url, access.endpoint)
+    client = _client(replace(access, password=access.password or secrets.token_urlsafe(32)), owner)
+    with progress.step("test the offsite store" if writes else "read the offsite store"):
+        content, _, identifier = _run(client, "survey").partition(" ")
+        if content == "unreadable":
+            raise _unreadable_error(access)
+        # After an upgrade, a project's store has the identifier of the previous version.
+        if content == "backups" and not is_present and identifier != owner.identifier():
+            raise Refused(f"--offsite: {access.url} has the backups of another database", hint=_way_out(access))
+        refuses_deletion = writes and _run(client, "probe") == "kept"
+    return StorePlan(
+        access=client.access,
+        includes_configuration=not owner.is_over_hosts,
+        is_password_new=not access.password,
+        refuses_deletion=refuses_deletion,
+        replaces=None if is_present else present.get(STORE),
+    )
+
+
+def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
+    """Write the store into `haop.toml`, `.env` and the recovery file, and return the cluster that `up` must apply."""
+    consent = (_CONSENT,) if planned.includes_configuration else ()
+    edited = cluster.edited(*planned.access.edits, *consent)
+    render.check(edited.project, edited.stack())
+    recovery_file.update(cluster.project)  # `.env` may have the only password of the present store
+    recovery_file.update(edited.project)
+    return save_edits(edited)
+
+
+def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
+    """Wait for a backup in the store. Return False if the store has WAL, while the backup takes longer.
+
+    Raises:
+        HaopError: the service copies nothing.
+    """
+    store = OffsiteStore.of(cluster)
+    with progress.step("copy a backup to the offsite store") as report:
+
+        def has_backup() -> bool:
+            health = commands.health(cluster)
+            if health.offsite_error:
+                report(health.offsite_error)
+            if health.offsite_error or not health.offsite_backup:
+                return False
+            # The service's report may be about the store before this one.
+            return any(
+                each.id == health.offsite_backup for line in store.lineages() for each in line.repository.backups
+            )
+
+        try:
+            return wait_until(has_backup, deadline=_FIRST_COPY_SECONDS, pause=1, waiting_for="the offsite copy")
+        except DeadlineExceeded:
+            problem = commands.health(cluster).offsite_error
+        if (problem and not problem.endswith("left to copy")) or not store.lineages():
+            raise HaopError(
+                f"the database and its backups work, but the offsite copy does not: {problem or 'the store is empty'}",
+                hint="see why: haop logs --node offsite; then repeat this command",
+            )
+    return False
+
+
+def _client(access: StoreAccess, owner: Owner) -> StoreClient:
+    if not owner.project:
+        return StoreClient(access, owner.in_container)
+    spec = owner.project.spec
+    present = spec.sidecars.get(Offsite.name)
+    return StoreClient(access, owner.in_container, image=present.image if present else None, network=spec.name)
+
+
+def _run(client: StoreClient, command: str) -> str:
+    try:
+        return client.run(command).strip()
+    except Refused:
+        raise
+    except HaopError as error:
+        place = client.access.endpoint or f"Amazon S3 (another provider needs {ENDPOINT})"
+        check = f"the bucket exists at {place}, and that the key may list, write and read"
+        if is_sftp(client.access.url):
+            check = "the user can log in, and write to that folder; /~/FOLDER is one in the user's home"
+        raise Refused(f"--offsite: {error.message}", hint=f"nothing was changed; check that {check}") from error
+
+
+def _unreadable_error(access: StoreAccess) -> Refused:
+    backups = f"backups with another {PASSWORD}" if access.password else f"backups, and {PASSWORD} is not set"
+    hint = f"for this database's own backups, set their {PASSWORD}; else {_way_out(access)}"
+    return Refused(f"--offsite: {access.url} has other files, or {backups}", hint=hint)
+
+
+def _way_out(access: StoreAccess) -> str:
+    return f"choose an empty prefix; to bring a lost database back: haop restore --from {shlex.quote(access.url)}"

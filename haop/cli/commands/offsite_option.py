@@ -1,0 +1,97 @@
+"""`--offsite` of protect, adopt and init: the store is tested before the command's own work, and turned on after it."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+import typer
+
+from haop.adoption.request import command_prefix, folder_in_hints
+from haop.backup import post_restore
+from haop.backup.config import Archive
+from haop.backup.store import recovery_file, setup
+from haop.backup.store.setup import Owner, StorePlan, StoreResult
+from haop.cli.commands import store_options
+from haop.cli.dialogue import Terminal
+from haop.cli.opening import Reads, open_cluster
+from haop.cluster import Cluster
+from haop.errors import Refused
+from haop.model.hint import Hint
+from haop.operations import up
+from haop.project import CONFIG, load
+from haop.system.dialogue import on_interrupt
+
+_NO_BACKUPS = "--offsite copies a folder of backups, and there is none"
+
+
+@dataclass(slots=True)
+class OffsiteSetup:
+    """The steps of the option within one command. Without the option, none of them does anything."""
+
+    ctx: typer.Context
+    text: str | None  # the option's value
+    base: Path  # the folder in which the command was given
+    may_ask: bool
+    dry_run: bool = False
+    plan: StorePlan | None = None
+    result: StoreResult | None = None
+
+    def require_backups(self, folder: str | None) -> None:
+        """Refuse a new project without a folder for backups."""
+        if self.text is not None and not folder:
+            raise Refused(_NO_BACKUPS, hint="name one too, for example: --backup /mnt/backups/shop")
+
+    def test(self, owner: Owner) -> None:
+        """Gather the store's address and secrets, and test the store. Refuses one that `owner` cannot use."""
+        if self.text is None:
+            return
+        if owner.project and Archive.name not in owner.project.spec.sidecars:
+            config = owner.project.root / CONFIG
+            hint = Hint(f'add [backup] with repository = "FOLDER" to {config}; then haop up, and repeat this', "up")
+            raise Refused(_NO_BACKUPS, hint=hint)
+        present = recovery_file.variables(owner.project) if owner.project else None
+        access = store_options.access(
+            self.text, self.base, "--offsite", may_ask=self.may_ask, needs_password=False, of_project=present
+        )
+        self.plan = setup.plan(access, owner, Terminal(), writes=not self.dry_run)
+
+    def test_for(self, cluster: Cluster) -> None:
+        """Test the store for a project that exists."""
+
+        def identifier() -> str:
+            if node := next(iter(cluster.engine.observe().reachable), None):
+                return node.server.system_identifier
+            message = "--offsite: the store has backups, and only the running database shows whether they are its own"
+            raise Refused(message, hint="see why it does not answer: haop status; then repeat this command")
+
+        self.test(Owner(project=cluster.project, identifier=identifier, is_over_hosts=bool(cluster.project.spec.hosts)))
+
+    def confirm_replacement(self, terminal: Terminal) -> None:
+        """Ask before a project's present store is replaced, for a command that has no question of its own."""
+        if self.plan and self.plan.replaces:
+            terminal.confirm(f"Stop copying to {self.plan.replaces}?")
+
+    def turn_on(self, root: Path) -> None:
+        """Lock a project, give it the tested store, start the offsite service, and wait for the first copy."""
+        if not self.plan:
+            return
+        self.ctx.find_root().obj = root
+        cluster = open_cluster(self.ctx, changing=self.ctx.info_name, reads=Reads.FOLDER)
+        with folder_in_hints(command_prefix(root)):
+            up.up(self.configure(cluster), Terminal())
+            self.await_copy(root)
+
+    def configure(self, cluster: Cluster) -> Cluster:
+        """Write the tested store into a project's files, and return the cluster with it."""
+        if self.plan:
+            cluster = setup.configure(cluster, self.plan)
+            self.result = StoreResult(self.plan.access.url, recovery_file.path_of(cluster.project), has_backup=False)
+        return cluster
+
+    def await_copy(self, root: Path) -> None:
+        """Wait for the first copy of a project that runs with the store."""
+        if not self.result:
+            return
+        cluster, terminal, file = Cluster.of(load(root)), Terminal(), self.result.recovery_file
+        with on_interrupt(terminal.remark, lambda: f"the copy goes on; keep this file elsewhere: {file}"):
+            post_restore.take_first_backup(cluster, terminal)
+            self.result = StoreResult(self.result.url, file, setup.await_first_copy(cluster, terminal))
