@@ -36,6 +36,7 @@ FEATURES = [
     "haop.application",
     "haop.file_sync",
     "haop.protect",
+    "haop.lost_machine",
 ]
 # The features whose hooks also work on a server that haop only observes.
 OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring")

@@ -11,6 +11,7 @@ from haop.cluster.feature import Feature
 from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
+from haop.state.core import replacement
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -34,10 +35,20 @@ class AdoptionFeature(Feature):
         database_service.restore_files(cluster, progress)
         after_move.apply_rename(cluster.project, progress)
         after_move.reclaim_service(cluster, progress)
+        if replacement.pending(cluster.project) and not AdoptionRecord.read(cluster.project.root):
+            self.before_up_from_backup(cluster, progress)  # the Compose files may have arrived after the restore
+            self.on_new_machine(cluster, progress)
         record = AdoptionRecord.read(cluster.project.root)
         if not (record and record.override):
             return cluster
         return passwords.add_own_superuser(renamed.apply_rename(cluster, record, progress), record)
+
+    def before_up_from_backup(self, cluster: Cluster, progress: Progress) -> None:
+        """Write the override again, if the application's Compose files lack it."""
+        if cluster.project.spec.application.shares_machine and cluster.project.spec.application.volumes:
+            from haop.adoption import new_machine
+
+            new_machine.restore_override(cluster.project, progress)
 
     def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
         """Build or pull an adopted cluster's image, and write its adoption record if that is missing."""

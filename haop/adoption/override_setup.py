@@ -1,23 +1,35 @@
 """Renders the first override of a service, and installs an override in its Compose file."""
 
 import os
+import re
 from collections.abc import Mapping
 from functools import partial
-from pathlib import Path
-from typing import Any
+from pathlib import Path, PurePosixPath
+from typing import Any, NamedTuple
 
 from haop.adoption.facts import OldContainer, OldServer
-from haop.application import compose_project, override_file, override_text
+from haop.application import compose_project, database_image, override_file, override_text
 from haop.application.adoption_record import AdoptedVolume
+from haop.application.compose_project import ComposeProject
 from haop.application.markers import END
 from haop.application.override import Override
 from haop.endpoint import adopted_service
 from haop.errors import HaopError
+from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.project import rendering
 from haop.system import state_file
 
 _INNER_PORT = 5432
+_PORT_OPTION = re.compile(r"(?:^| )(?:-p ?|(?:--|-c)?port=)(\d+)")
+
+
+class _ServiceFacts(NamedTuple):
+    name: str
+    mount: str  # of the data
+    port: int
+    lacks_user: bool  # it runs as postgres, without PGUSER
+    has_health_check: bool
 
 
 def render(
@@ -43,31 +55,68 @@ def render(
     assert data_volume
     assert project
     assert old.service
-    variables = {"HAOP_PORT": str(server.port)} if server.port != _INNER_PORT else {}
-    if old.user == "postgres" and "PGUSER" not in old.environment:  # the role that psql had without -U
+    lacks_user = old.user == "postgres" and "PGUSER" not in old.environment
+    facts = _ServiceFacts(old.service, data_volume.mount, server.port, lacks_user, old.has_health_check)
+    return _render(project, facts, config, folder, spec, image)
+
+
+def render_from_files(project: ComposeProject, folder: Path, spec: ClusterSpec) -> Override:
+    """Return the override for a service that has no container, as after a lost machine; no file is written.
+
+    Raises:
+        CommandFailed: Compose cannot read the files, or they lack the service.
+    """
+    name = str(spec.application.service)
+    config, services = compose_project.service_config(project, name), compose_project.configuration(project)["services"]
+    variables, layout = config.get("environment", {}), image_layout(spec.postgres)
+    data = PurePosixPath(variables.get("PGDATA") or layout.data)
+    mounts = [each["target"] for each in config["volumes"] if data.is_relative_to(each["target"])]
+    port = _PORT_OPTION.search(f"{' '.join(config.get('command') or ())} port={variables.get('PGPORT')}")
+    conditions = (each.get("depends_on", {}).get(name, {}).get("condition") for each in services.values())
+    facts = _ServiceFacts(
+        name=name,
+        mount=max(mounts, key=len, default=layout.mount),
+        port=int(port[1]) if port else _INNER_PORT,
+        lacks_user=config.get("user") == "postgres" and "PGUSER" not in variables,
+        has_health_check="service_healthy" in conditions,
+    )
+    image = database_image.image_for_override(spec, compose_project.image_of(config))
+    return _render(project, facts, config, folder, spec, image)
+
+
+def _render(
+    project: ComposeProject,
+    service: _ServiceFacts,
+    config: Mapping[str, Any],
+    folder: Path,
+    spec: ClusterSpec,
+    image: str | None,
+) -> Override:
+    variables = {"HAOP_PORT": str(service.port)} if service.port != _INNER_PORT else {}
+    if service.lacks_user:  # the role that psql had without -U
         variables["PGUSER"] = "postgres"
     keys = dict(adopted_service.KEYS)
-    if old.has_health_check and not config.get("healthcheck", {}).get("test"):
+    if service.has_health_check and not config.get("healthcheck", {}).get("test"):
         # The image's check may look for the server's process or files, and other services may wait for it.
-        keys["healthcheck"] = {"test": ["CMD", "pg_isready", "--host=127.0.0.1", f"--port={server.port}"]}
+        keys["healthcheck"] = {"test": ["CMD", "pg_isready", "--host=127.0.0.1", f"--port={service.port}"]}
     relative = os.path.relpath(folder, Path(project.folder).resolve())
     text = rendering.override(
         {
-            "heading": override_text.heading(relative, old.service),
+            "heading": override_text.heading(relative, service.name),
             "end": END,
-            "service": old.service,
+            "service": service.name,
             "cluster": spec.name,
             "keys": keys,
             "entries": override_text.entries(spec),
             "project": project.name,
             "folder": relative,
-            "mount": data_volume.mount,
+            "mount": service.mount,
             "variables": variables,
             "on_default": config.get("networks") == {"default": None},  # implicit; naming a network drops it
         }
     )
     text = override_text.for_cluster(text, spec, image)
-    return Override(project=project, service=old.service, file="", copy=None, text=text)
+    return Override(project=project, service=service.name, file="", copy=None, text=text)
 
 
 def install(override: Override, volume: str, *, former: Override | None = None) -> None:

@@ -45,20 +45,33 @@ def sets_compose_file(folder: Path) -> bool:
     return "COMPOSE_FILE" in os.environ or bool(env.is_file() and _SETS_COMPOSE_FILE.search(env.read_bytes()))
 
 
+def of_project(project: ComposeProject) -> str:
+    """Return the command that starts the application with these files, and with a default file's override."""
+    folder = Path(project.folder)
+    is_default = [*map(Path, project.files)] == [compose_project.default_file(folder)] and not sets_compose_file(folder)
+    has_default_name = compose_project.has_default_name(project)
+    return _command(project, has_default_name=has_default_name, names_files=not is_default)
+
+
 def command_for(override: Override, *, has_default_name: bool) -> str:
     """Return the command that starts the application with the override; without `-p` if `has_default_name`."""
-    project, words = override.project, ["docker", "compose"]
-    folder, files = Path(project.folder), [*map(Path, project.files)]
-    if not has_default_name:
-        words += ["-p", project.name]
-    if files[0].parent != folder:
-        words += ["--project-directory", "."]
-    if [*project.env_files] != [str(folder / ENV)]:
-        words += path_options("--env-file", project.env_files, project)
+    folder, files = Path(override.project.folder), [*map(Path, override.project.files)]
     default = compose_project.default_file(folder)
     is_in_override = files == [default, Path(override.file)] and files[1] in compose_project.override_files(folder)
     is_new = not Path(override.file).exists()
-    if sets_compose_file(folder) or not (is_in_override or is_new):
+    names_files = sets_compose_file(folder) or not (is_in_override or is_new)
+    return _command(override.project, has_default_name=has_default_name, names_files=names_files)
+
+
+def _command(project: ComposeProject, *, has_default_name: bool, names_files: bool) -> str:
+    folder, words = Path(project.folder), ["docker", "compose"]
+    if not has_default_name:
+        words += ["-p", project.name]
+    if Path(project.files[0]).parent != folder:
+        words += ["--project-directory", "."]
+    if [*project.env_files] != [str(folder / ENV)]:
+        words += path_options("--env-file", project.env_files, project)
+    if names_files:
         words += path_options("-f", project.files, project)
     return shlex.join([*words, "up", "--detach"])
 

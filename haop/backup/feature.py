@@ -102,6 +102,13 @@ class BackupFeature(Feature):
         """Yield the problems of each repository whose service runs."""
         spec = cluster.project.spec
         found = archives(spec.sidecars)
+        if spec.rehearsal:
+            yield Finding(
+                code="rehearsal",
+                severity=Severity.INFO,
+                message="this project is a rehearsal: it sends no heartbeat, and deletes nothing in the offsite store",
+                hint=Hint("if it replaces production: haop restore --production", "restore"),
+            )
         if len(found) == 1 and len(spec.hosts.machines) > 1 and Offsite.name not in spec.sidecars:
             host = spec.host_of(Archive.name)
             other = next(each.name for each in spec.hosts.machines if each.name != host)

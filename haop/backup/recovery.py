@@ -58,6 +58,9 @@ class Recovery:
         self.route = choice.find_route(repository, target, SYSTEM_CLOCK.now())
         self._before = target.before
         self.warnings: list[str] = []
+        # Of the data that `stage` has recovered: the databases with their owners, the largest first; their settings.
+        self.databases: list[tuple[str, str]] = []
+        self.settings: dict[str, str] = {}
         self._damaged: set[str] = set()
         self._archive_lag: str | None = None
         self.choice = self._choose()
@@ -262,6 +265,10 @@ class Recovery:
                     f"the prepared transaction {names[0]!r} in database {names[1]!r} is still open and holds its "
                     "locks: end it with COMMIT PREPARED or ROLLBACK PREPARED"
                 )
+            elif kind == "database":
+                self.databases.append((names[0], names[1]))
+            elif kind == "setting":
+                self.settings[names[0]] = names[1]
             elif kind == "disabled":
                 self._warn(f"the subscription {names[0]!r} is disabled in the copy")
         if unopened and not self.accept_loss:

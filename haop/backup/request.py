@@ -5,6 +5,7 @@ from collections.abc import Callable
 from haop.backup import from_backup, restore
 from haop.backup.recovery import Recovery
 from haop.cluster import Cluster
+from haop.cluster.feature import features
 from haop.operations import placement, rejoin, up, up_steps
 from haop.operations.status import Assessment
 from haop.project import differences, locks
@@ -31,13 +32,17 @@ def up_from_backup(
     report: Callable[[Recovery], None],
     *,
     prune: bool,
+    fit: Callable[[Cluster, Recovery], Cluster] | None = None,
 ) -> tuple[Cluster, Assessment]:
-    """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster."""
-    spec = cluster.project.spec
-    if spec.container:
-        operator.confirm_name(f"This stops {spec.container}, and moves any data that it has into a volume.", spec.name)
+    """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster.
+
+    `fit` changes the configuration for the restored data, before they start.
+    """
+    for feature in features(cluster.deployment):
+        feature.before_up_from_backup(cluster, operator)
     cluster = placement.for_up(up_steps.adapt_configuration(cluster, operator), operator)
     recovery, origin = from_backup.restore_first_node(cluster, request, operator)
+    cluster = fit(cluster, recovery) if fit else cluster
     report(recovery)
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)
     if problem := origin.fetch_rest():

@@ -70,6 +70,9 @@ class Feature:
     def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
         """Wait until the feature's own services among the restarted ones work."""
 
+    def before_up_from_backup(self, cluster: Cluster, progress: Progress) -> None:
+        """Write the feature's lost files outside the project folder, before the configuration is adapted."""
+
     def on_new_machine(self, cluster: Cluster, progress: Progress) -> None:
         """Provide what the project folder does not bring along to a new machine.
 

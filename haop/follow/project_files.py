@@ -3,22 +3,20 @@
 import platform
 import secrets
 import shutil
-from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
 from haop.application.records import STOPPED_APPLICATION, StoppedContainers
 from haop.backup.config import Archive
-from haop.features import sidecar_kinds
 from haop.follow.application.copied_folder import CopiedFolder
 from haop.follow.offer import Offer
 from haop.follow.records import REPLACED_FILE
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sizing import settings_for_machine
-from haop.model.config.spec import ClusterSpec, node_image
+from haop.model.config.spec import node_image
 from haop.model.service import Endpoint
 from haop.operations import sizing
-from haop.operations.init import free_ports
+from haop.operations.other_machine import has_files, parse_spec, with_free_ports
 from haop.peer.settings import TABLE
 from haop.project import CONFIG, ENV, STACK, applied, env_file, identity, records_of, toml_text
 from haop.state.core import pairing
@@ -34,11 +32,6 @@ class FollowerSite:
     name: str
     source: Endpoint
     copy: CopiedFolder | None  # of an adopted application's folder
-
-
-def parse_spec(text: str) -> ClusterSpec:
-    """Parse the text of a `haop.toml`."""
-    return ClusterSpec.from_toml(toml_text.parse(text), sidecar_kinds())
 
 
 def follower_config(offer: Offer, site: FollowerSite) -> str:
@@ -60,7 +53,7 @@ def follower_config(offer: Offer, site: FollowerSite) -> str:
     machine = sizing.measure(spec, site.root)
     for key, value in (settings_for_machine(machine, len(spec.nodes)) if machine else {}).items():
         text = toml_text.with_key(text, "postgres.sizing", key, value) if key in spec.sizing else text
-    return _with_free_ports(text, spec, {site.source.port} if offer.machine == platform.node() else set())
+    return with_free_ports(text, spec, {site.source.port} if offer.machine == platform.node() else set())
 
 
 def with_image(text: str, name: str) -> str:
@@ -95,35 +88,3 @@ def write(offer: Offer, site: FollowerSite, text: str, paired: Pairing) -> None:
     if site.copy:
         site.copy.write(root, parse_spec(text))
     applied.restore_missing_files(root, {CONFIG: text.encode()})
-
-
-def has_files(folder: Path) -> bool:
-    """Return whether a folder has content; a folder that cannot be read counts as having some."""
-    try:
-        return any(each.name != "lost+found" for each in folder.iterdir())
-    except FileNotFoundError:
-        return False
-    except OSError:  # a repository belongs to the servers' user
-        return True
-
-
-def _with_free_ports(text: str, spec: ClusterSpec, reserved: set[int]) -> str:
-    sidecars = [each for each in spec.sidecars.values() if each.port and not each.adopted_service]
-    wanted = [*(node.port for node in spec.nodes), *(each.port for each in sidecars)]
-    chosen: dict[int, int] = {}
-    for port in wanted:
-        others = {*wanted, *chosen.values(), *(spec.endpoint.ports if spec.endpoint else ())} - {port}
-        chosen[port] = _free_port(port, others | reserved)
-    if [*chosen.values()] == wanted:
-        return text
-    for node in spec.nodes:
-        text = toml_text.with_node_key(text, node.name, "port", chosen[node.port])
-    for each in sidecars:
-        text = toml_text.with_key(text, each.table or each.name, each.port_key, chosen[each.port])
-    return text
-
-
-def _free_port(port: int, taken: Collection[int]) -> int:
-    while (port := free_ports(1, port)) in taken:
-        port += 1
-    return port

@@ -9,6 +9,7 @@ from haop.follow import divergence, follower, jobs, project_files
 from haop.follow.offer import Offer
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
+from haop.operations import other_machine
 from haop.project import CONFIG, Edit, config_file, data_version, toml_text
 from haop.system.progress import Progress
 from haop.system.waiting import repeat_in_background
@@ -16,7 +17,7 @@ from haop.system.waiting import repeat_in_background
 
 def is_needed(cluster: Cluster, offer: Offer) -> bool:
     """Return whether the source has another version or another system identifier than the data here."""
-    is_other_version = cluster.project.spec.postgres != project_files.parse_spec(offer.files[CONFIG]).postgres
+    is_other_version = cluster.project.spec.postgres != other_machine.parse_spec(offer.files[CONFIG]).postgres
     return is_other_version or divergence.is_other_database(cluster, offer.system)
 
 
@@ -26,7 +27,7 @@ def replace_data(cluster: Cluster, offer: Offer, image: str, progress: Progress)
     The node serves reads while the clone is made.
     """
     cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
-    postgres = project_files.parse_spec(offer.files[CONFIG]).postgres
+    postgres = other_machine.parse_spec(offer.files[CONFIG]).postgres
     new = cluster.edited(
         Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="postgres", value=postgres)),
         Edit(CONFIG, partial(project_files.with_image, name=image)),

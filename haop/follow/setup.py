@@ -12,7 +12,7 @@ from haop.application import database_service, relocation
 from haop.application.adoption_record import AdoptionRecord
 from haop.backup.config import archives
 from haop.cluster import Cluster, adopted_volume
-from haop.docker import compose, engine, helpers, volumes
+from haop.docker import compose, engine, helpers
 from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
@@ -33,7 +33,7 @@ from haop.model.hint import only_up
 from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
-from haop.operations import desired_configuration, placement, status
+from haop.operations import desired_configuration, other_machine, placement, status
 from haop.operations.apply import apply
 from haop.peer import channel
 from haop.peer.settings import PORT, TABLE, link_of
@@ -88,7 +88,7 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
     if offer.architecture != (ours := engine.architecture(docker.client)):
         message = f"this machine has the architecture {ours}, but the data of {remote.host} are of {offer.architecture}"
         raise Refused(message, hint="choose a machine with the same architecture")
-    spec, source = project_files.parse_spec(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
+    spec, source = other_machine.parse_spec(offer.files[CONFIG]), Endpoint(address, port or offer.port or PORT)
     original = AdoptionRecord.parse(offer.files.get(ADOPTION.in_project))
     root = _project_folder(start.resolve(), spec, original)
     location.require_trusted_destination(root)
@@ -98,7 +98,7 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
     else:
         planned, is_clone = _plan_existing_follower(remote, offer, root, source, options)
         adoption = AdoptionRecord.read(root)
-    spec = project_files.parse_spec(planned.text)
+    spec = other_machine.parse_spec(planned.text)
     with engine.translate_errors("ask Docker for its folder"):
         docker_root = docker.client.info()["DockerRootDir"]
     data = next((each for each in spec.application.volumes.values() if each.startswith("/")), docker_root)
@@ -161,7 +161,7 @@ def run(cluster: Cluster, planned: FollowPlan, progress: Operator) -> tuple[Clus
 
 def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoint, options: SyncOptions) -> FollowPlan:
     spec, original = (
-        project_files.parse_spec(offer.files[CONFIG]),
+        other_machine.parse_spec(offer.files[CONFIG]),
         AdoptionRecord.parse(offer.files.get(ADOPTION.in_project)),
     )
     name = f"{spec.name[:22]}-follower" if spec.name in applied_volume.clusters() else spec.name
@@ -179,7 +179,7 @@ def _plan_new_follower(remote: Remote, offer: Offer, root: Path, source: Endpoin
     text = toml_text.with_table(project_files.follower_config(offer, site), TABLE, keys)
     if survey and copied:
         text = application_setup.with_node_mounts(text, survey, copied)
-    _require_empty_volume(Containers("", None), project_files.parse_spec(text))
+    other_machine.require_empty_volume(other_machine.parse_spec(text))
     return FollowPlan(remote=remote, offer=offer, site=site, text=text, is_new=True, keys=keys)
 
 
@@ -204,7 +204,7 @@ def _plan_existing_follower(
         text=toml_text.with_table(project.config, TABLE, keys),
         is_new=False,
         keys=keys,
-        deletes_data=is_clone and project_files.parse_spec(offer.files[CONFIG]).postgres <= project.spec.postgres,
+        deletes_data=is_clone and other_machine.parse_spec(offer.files[CONFIG]).postgres <= project.spec.postgres,
     )
     return planned, is_clone
 
@@ -244,7 +244,7 @@ def _is_new(root: Path, offer: Offer, spec: ClusterSpec) -> bool:
             raise Refused("a hand-over is not complete", hint="see what to do: haop status")
         return False
     with tolerated(f"the cluster in {root} could not be examined", HaopError, ValueError):
-        name = project_files.parse_spec((root / CONFIG).read_text(encoding="utf-8")).name
+        name = other_machine.parse_spec((root / CONFIG).read_text(encoding="utf-8")).name
         one_shot = Containers(name, None).inspect(bundle.APPLY)
         is_elsewhere = one_shot and preflight.project_folder_of(one_shot) != str(root)
         if (
@@ -266,18 +266,6 @@ def _has_only_standbys(cluster: Cluster) -> bool:
     return cluster.project.spec.has_link and roles - {None} == {Role.STANDBY}
 
 
-def _require_empty_volume(docker: Containers, spec: ClusterSpec) -> None:
-    for volume in spec.application.volumes.values():
-        is_folder = volume.startswith("/")
-        if project_files.has_files(Path(volume)) if is_folder else volumes.exists(docker.client, volume):
-            hint = (
-                "move it away"
-                if is_folder
-                else f"if you do not need it: docker compose down; docker volume rm {volume}"
-            )
-            raise Refused(f"{volume} exists on this machine, and may have a database", hint=hint)
-
-
 def _require_disk(path: Path, offer: Offer) -> int | None:
     """Return the free bytes for the nodes, or None if unknown; raise `Refused` if the clone would not fit."""
     try:
@@ -293,8 +281,8 @@ def _require_disk(path: Path, offer: Offer) -> int | None:
 
 def _plan_lines(planned: FollowPlan, free: int | None, *, is_clone: bool) -> Iterator[str]:
     offer, site, host = planned.offer, planned.site, planned.remote.host
-    spec, link = project_files.parse_spec(planned.text), link_of(project_files.parse_spec(planned.text))
-    postgres = project_files.parse_spec(offer.files[CONFIG]).postgres
+    spec, link = other_machine.parse_spec(planned.text), link_of(other_machine.parse_spec(planned.text))
+    postgres = other_machine.parse_spec(offer.files[CONFIG]).postgres
     yield f"follow {host} from {site.root}: PostgreSQL {postgres}, {size(offer.bytes)}"
     if planned.is_new:
         yield f"copy its haop.toml, passwords, CA and image; {spec.nodes[0].name} becomes a standby that serves reads"
@@ -325,8 +313,8 @@ def _file_sync_lines(planned: FollowPlan) -> Iterator[str]:
     if planned.application:
         yield from file_sync_plan.describe(planned.application)
         return
-    site, spec = planned.site, project_files.parse_spec(planned.text)
-    if (theirs := link_of(project_files.parse_spec(planned.offer.files[CONFIG]))) and theirs.files:
+    site, spec = planned.site, other_machine.parse_spec(planned.text)
+    if (theirs := link_of(other_machine.parse_spec(planned.offer.files[CONFIG]))) and theirs.files:
         yield "end the copy of the application's files; no file is deleted"
     mounted = (source for source, _, _ in spec.compose.mounts) if planned.is_new else ()
     if others := dict.fromkeys((*(site.copy.other_volumes if site.copy else ()), *mounted)):

@@ -93,7 +93,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     if options.hosts and options.engine != "patroni":
         raise Refused("--host needs --engine patroni", hint="over several hosts a majority decides: --engine patroni")
     wanted = _wanted_runtime(options)
-    chosen = None if wanted else _choose_runtime()
+    chosen = None if wanted else choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
     files = with_protection(rendering.project_files(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
     with _new_project(folder, files, Protection() if spec.hosts else options.protection) as project:
@@ -105,7 +105,7 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
 
 def runs_in_containers(options: InitOptions) -> bool:
     """Return whether a project with these options would run in containers."""
-    return DEPLOYMENTS[_wanted_runtime(options) or _choose_runtime().runtime].in_containers
+    return DEPLOYMENTS[_wanted_runtime(options) or choose_runtime().runtime].in_containers
 
 
 def _wanted_runtime(options: InitOptions) -> str | None:
@@ -126,7 +126,7 @@ def with_protection(files: Mapping[str, str], protection: Protection, hosts: Hos
     return {**files, CONFIG: config, ENV: env}
 
 
-def _create_backup_folder(protection: Protection) -> None:
+def create_backup_folder(protection: Protection) -> None:
     """Create the folder of the backup repository, if one is chosen. Raises `Refused` if that fails."""
     try:
         if protection.backup:
@@ -165,7 +165,7 @@ def _new_project(folder: Path, files: dict[str, str], protection: Protection) ->
     new_files = [folder / name for name in (*files, STACK, DOT_HAOP) if not os.path.lexists(folder / name)]
     written: list[Path] = []
     try:
-        _create_backup_folder(protection)
+        create_backup_folder(protection)
         _write_folder(folder, files)
         written = new_files  # not earlier: they might be those of another command that was quicker
         yield load_folder(folder)
@@ -345,14 +345,14 @@ def _write_new(folder: Path, files: dict[str, str]) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class _RuntimeChoice:
+class RuntimeChoice:
     """A runtime, and the reason for it."""
 
     runtime: str
     reason: str
 
 
-def _choose_runtime() -> _RuntimeChoice:
+def choose_runtime() -> RuntimeChoice:
     """Choose the runtime compose if Docker and Compose v2 work, else local."""
     from haop.docker import compose, engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
 
@@ -361,8 +361,8 @@ def _choose_runtime() -> _RuntimeChoice:
             version = client.version()["Version"]
         compose.check_version()
     except Refused as problem:
-        return _RuntimeChoice("local", f"{problem.message}; to run on Docker Compose: --runtime compose")
-    return _RuntimeChoice("compose", f"Docker {version} is running; to run without containers: --runtime local")
+        return RuntimeChoice("local", f"{problem.message}; to run on Docker Compose: --runtime compose")
+    return RuntimeChoice("compose", f"Docker {version} is running; to run without containers: --runtime local")
 
 
 def runs_only_in_containers() -> bool:
@@ -370,7 +370,7 @@ def runs_only_in_containers() -> bool:
     try:
         _installed_major(InitOptions())
     except Refused:
-        return _choose_runtime().runtime == "compose"
+        return choose_runtime().runtime == "compose"
     return False
 
 

@@ -10,7 +10,7 @@ import shutil
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import TypeAlias
 
 from haop.project import CONFIG, ENV, Project, project_folder
@@ -129,8 +129,12 @@ def secret_for(project: Project, service: str) -> bytes | None:
     sidecar = project.spec.sidecars.get(service)
     if not (sidecar and sidecar.include_configuration and (files := read_staged(project))):
         return None
-    unneeded = (PLACEMENT.name, PACKAGE, ORIGINAL_COMPOSE_FILE.in_project)
-    return encode({name: content for name, content in files.items() if not any(map(Path(name).match, unneeded))})
+    return encode({name: content for name, content in files.items() if is_portable(Path(name))})
+
+
+def is_portable(path: PurePath) -> bool:
+    """Return whether a relative path is that of an applied file which is valid on another machine, too."""
+    return str(path) in {CONFIG, ENV, *_KEPT_FOR_JOIN} or (str(path.parent) == TLS and path.suffix in {".crt", ".key"})
 
 
 def restore_missing_files(root: Path, files: Files, *, only: str = "") -> list[str]:

@@ -17,6 +17,7 @@ from haop.model.settings import ARCHIVE, Restarts
 from haop.model.status import ClusterStatus, Unreachable
 from haop.postgres.accounts import Accounts
 from haop.project import Project, Secrets
+from haop.protect import definition
 from haop.protect.records import SWAP, Verdict
 from haop.protect.runtime import ContainerRuntime
 from haop.protect.server import is_running
@@ -68,6 +69,11 @@ class ObservingEngine(Nodes):
             # Without a hint, which would change the exit code of `haop status --strict`.
             message = "the container has a new image; to test the backups with it: haop up --yes"
             yield Finding(code="restart-needed", severity=Severity.INFO, message=message)
+
+    def check(self, services: Mapping[str, Service]) -> None:
+        """Record the container's definition, if the configuration that is applied next goes to the offsite store."""
+        if any(each.include_configuration for each in self.spec.sidecars.values()):
+            definition.record(self.runtime)
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:
         """Start haop's services, and set the server up for them if it has the data of the backups."""
@@ -135,5 +141,5 @@ class ObservingEngine(Nodes):
     def _refuse(self, *_: object, **__: object) -> NoReturn:
         raise Refused("that needs a cluster", hint=Hint("make one: haop adopt", "adopt"))
 
-    check = plan_host_changes = record_hosts = await_replay = _do_nothing
+    plan_host_changes = record_hosts = await_replay = _do_nothing
     pause = restart = switchover = failover = rejoin = rebuild = _refuse

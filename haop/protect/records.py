@@ -41,6 +41,16 @@ class Origin:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Definition:
+    """What a new machine needs to know about the container; the content of `PROTECTED_CONTAINER`."""
+
+    project: dict[str, Any] | None = None  # the fields of `ComposeProject`
+    volume: str  # or a folder; it has the data directory
+    mount: str
+    keys: dict[str, Any] = field(repr=False)  # of a Compose service
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Swap:
     """A replacement of the container's data directory that has begun."""
 

@@ -19,7 +19,7 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 # recovering server is isolated: it has no network, no jobs, and no subscriptions. Then, by its purpose:
 #
 #   primary NOTE            the data directory stays, as that of a stopped primary, with that note in its history file.
-#                           Prints the output of `list_problems`
+#                           Prints the output of `list_problems` and `describe_data`
 #   separate NOTE           the same; its subscriptions lose their slots, whose changes belong to the original
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
@@ -197,7 +197,7 @@ replay() {
     touch "$folder/recovery.signal"
     echo 'local all all trust' >"$private/hba"  # only the server's user can enter this folder
     if [ "$purpose" = standby ]; then afterwards=shutdown; else afterwards=promote; fi
-    "${bin}pg_controldata" "$folder" | awk -F ': *' '
+    "${bin}pg_controldata" "$folder" | tee "$private/control" | awk -F ': *' '
         /^(max_locks_per_xact|track_commit_timestamp) setting/ { sub(/xact/, "transaction", $1); sub(/ setting/, "", $1); print $1 " = " $2 }
         /^max_prepared_xacts/ { print "max_prepared_transactions = " $2 + 1000 }  # it may have been raised since' >"$private/conf"
     # mmap: systemd removes the other kinds of shared memory when the server's user logs out (RemoveIPC).
@@ -322,6 +322,7 @@ as_owner() { psql_in_copy -U "$owner" "$@"; }
 
 primary() {
     list_problems
+    describe_data
     if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions
         maintain_copy -c 'UPDATE pg_subscription SET subenabled = false'
         return
@@ -356,4 +357,21 @@ SQL
         if ! psql_in_copy -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
     done <"$private/databases"
     maintain_copy -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
+}
+
+# For a restore without haop.toml, with names as above. The database postgres comes first only if it is much the largest.
+#
+#   database NAME OWNER     the largest first
+#   setting NAME VALUE      a setting that the backup knows, unless it has the default
+describe_data() {
+    known=$(sed -nE 's/_xact/_transaction/; s/^(max_(connections|worker|prepared|locks)[a-z_]*) setting: */\1=/p' "$private/control")
+    maintain_copy -F ' ' -v known="$known
+shared_preload_libraries=$libraries" <<'SQL' || true  # a damaged database has its own line
+SELECT 'setting', 'x' || encode(textsend(name), 'hex'), 'x' || encode(textsend(split_part(line, '=', 2)), 'hex')
+    FROM string_to_table(:'known', chr(10)) AS line JOIN pg_settings ON name = split_part(line, '=', 1)
+    WHERE split_part(line, '=', 2) <> boot_val;
+SELECT 'database', 'x' || encode(textsend(datname::text), 'hex'), 'x' || encode(textsend(pg_get_userbyid(datdba)::text), 'hex')
+    FROM pg_database WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 AND datname <> 'haop_maintenance'
+    ORDER BY pg_database_size(oid) / CASE datname WHEN 'postgres' THEN 1.2 ELSE 1 END DESC;
+SQL
 }

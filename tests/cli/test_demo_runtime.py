@@ -24,6 +24,6 @@ def test_demo_uses_containers_if_only_they_can_work(haop, monkeypatch, majors, a
         raise Refused(f"runtime {wanted.runtime}")
 
     monkeypatch.setattr(init, "installations", lambda _: [SimpleNamespace(major=major) for major in majors])
-    monkeypatch.setattr(init, "_choose_runtime", lambda: init._RuntimeChoice(available, ""))
+    monkeypatch.setattr(init, "choose_runtime", lambda: init.RuntimeChoice(available, ""))
     monkeypatch.setattr(init, "initialise", initialise)
     assert haop("demo", *options).err == f"error: runtime {chosen}\n"

@@ -113,6 +113,9 @@ def up(
         from haop.cli.output import restore
         from haop.unreplicated import unlogged
 
+        if container := cluster.project.spec.container:
+            question = f"This stops {container}, and moves any data that it has into a volume."
+            terminal.confirm_name(question, cluster.project.spec.name)
         cluster, assessment = up_from_backup(
             cluster, request, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune
         )

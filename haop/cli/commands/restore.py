@@ -22,6 +22,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
 from haop.cli.output import show
+from haop.errors import Refused
 
 if TYPE_CHECKING:
     from haop.backup.choice import Target
@@ -50,6 +51,9 @@ UsernameOption = Annotated[
 ]
 
 
+_FROM = "After a lost machine: the offsite store (s3:// or sftp://), or its recovery file."
+_PRODUCTION = "With or after --from: this machine replaces production, and is no rehearsal."
+_BACKUP = "With --from: folder for backups on this machine; default: the former one, or a new one."
 _OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
 
 
@@ -72,6 +76,13 @@ def restore(
     schema: SchemasOption = None,
     database: DatabaseOption = None,
     username: UsernameOption = None,
+    source: Annotated[str | None, typer.Option("--from", metavar="URL", help=_FROM)] = None,
+    production: Annotated[bool, typer.Option("--production", help=_PRODUCTION)] = False,
+    backup: Annotated[str | None, typer.Option(metavar="DIR", help=_BACKUP)] = None,
+    line: LineOption = None,
+    store_as_of: StoreTimeOption = None,
+    image: Annotated[str | None, typer.Option(help="With --from: another image for the database.")] = None,
+    postgres: Annotated[int | None, typer.Option(help="With --from: the major version, if haop asks for it.")] = None,
     accept_loss: AcceptLossOption = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -84,6 +95,11 @@ def restore(
 
     To find the commit for --before: haop backup changes. In a terminal and without --yes, --table needs no target:
     haop shows the table's last changes, and asks which one was the mistake.
+
+    After a lost machine, run --from in your application's folder, or in an empty one. haop writes its project again,
+    and starts the database; by default in its latest state. The store's key and OFFSITE_PASSWORD come from the
+    environment, from the recovery file in this folder, or from questions. Until you confirm that it replaces
+    production, which --yes does not do, the project sends no heartbeat and deletes nothing in the store.
 
     The backup and the WAL are verified first. If the target cannot be reached, haop says what is missing and changes
     nothing.
@@ -100,13 +116,44 @@ def restore(
       haop restore --table pages --database wiki --latest
       haop restore --to-name before-migration-42 --dry-run
       haop restore --latest
+      haop restore --from s3://backups/shop
+      haop restore --from shop-recovery.env --production --yes
     """
     has_target = latest or {to_time, to_name, to_lsn, before} != {None}
+    partial = bool(table or schema) or database is not None or username is not None
+    if source is not None:
+        from haop.cli.commands.restore_from import from_store
+        from haop.lost_machine.plan import Options
+
+        if partial:
+            raise Refused("--from restores the whole project", hint="restore single tables afterwards, without --from")
+        parse_target(to_time, to_name, to_lsn, before, latest=latest or not has_target)
+        request = restore_options.request(
+            to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
+        )
+        options = Options(backup=backup, postgres=postgres, image=image, is_production=production)
+        from_store(ctx, source, request, options, dry_run=dry_run, yes=yes)
+        return
+    of_from = {
+        "--backup": backup,
+        "--line": line,
+        "--store-as-of": store_as_of,
+        "--image": image,
+        "--postgres": postgres,
+    }
+    if given := [option for option, value in of_from.items() if value is not None]:
+        raise Refused(f"{given[0]} is an option of --from", hint="leave it out, or see: haop restore --help")
+    if production:
+        from haop.cli.commands.restore_from import confirm_production
+
+        if has_target or partial or accept_loss or dry_run:
+            raise Refused("without --from, --production only ends a rehearsal", hint="give no other option with it")
+        confirm_production(ctx, yes=yes)
+        return
     target = None
     if has_target or not table or yes or not Terminal().can_answer:
         listing = _listing_command(table or [], database)
         target = parse_target(to_time, to_name, to_lsn, before, latest=latest, listing=listing)
-    partial = bool(table or schema) or database is not None or username is not None
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
     if target and not partial:
         _restore_cluster(cluster, target, accept_loss=accept_loss, dry_run=dry_run, yes=yes)

@@ -1,0 +1,171 @@
+"""The steps of `haop restore --from` and `haop restore --production`."""
+
+import os
+import shlex
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from haop.application import compose_project
+from haop.application.compose_project import ComposeProject
+from haop.backup import folder as repository_folder
+from haop.backup.from_backup import Request
+from haop.backup.layout import FETCHING
+from haop.backup.recovery import Recovery
+from haop.backup.request import up_from_backup
+from haop.cluster import Cluster, command_lock
+from haop.errors import HaopError, Refused
+from haop.lost_machine import new_cluster, plan
+from haop.lost_machine.plan import Options, Plan
+from haop.lost_machine.records import OTHER_CONFIG, STORE_RESTORE, StoreRestore
+from haop.lost_machine.stored import StoredProject
+from haop.operations import init, other_machine, up
+from haop.operations.apply import save_edits
+from haop.operations.status import Assessment
+from haop.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
+from haop.project.audit import record
+from haop.protect.records import ORIGIN
+from haop.protect.runtime import ContainerRuntime
+from haop.state.core import replacement
+from haop.state.record import DOT_HAOP
+from haop.system import state_file
+from haop.system.dialogue import Operator, on_interrupt
+from haop.system.programs import defer_signals
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """A project whose database runs again."""
+
+    cluster: Cluster
+    assessment: Assessment
+    next_step: str
+
+
+def has_begun(root: Path) -> bool:
+    """Return whether an earlier call has written the project, and has not started its database."""
+    return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists()
+
+
+def write_project(planned: Plan, *, is_production: bool) -> None:
+    """Write the planned files. `.env` comes last: without it, a repeated command plans anew."""
+    root, stored, application = planned.root, planned.stored, planned.application
+    files = {name: text.encode() for name, text in planned.files.items()}
+    env, config = files.pop(ENV), _rehearsal(not is_production).change(files.pop(CONFIG).decode())
+    begun = StoreRestore(
+        url=stored.access.url,
+        lineage=stored.lineage.name,
+        is_new_cluster=not stored.files,
+        next_step=application.next_step if application else "",
+    )
+    with defer_signals():
+        _create_repository(planned.repository)
+        state_file.make_folder(root, mode=0o755)
+        identity.forget_project_folder(root)
+        if (root / CONFIG).exists() and not STORE_RESTORE.exists(root / DOT_HAOP):
+            OTHER_CONFIG.named("folder").write(root / DOT_HAOP, (root / CONFIG).read_bytes())
+        STORE_RESTORE.write(root / DOT_HAOP, begun)
+        if planned.changes and stored.files:
+            OTHER_CONFIG.named("store").write(root / DOT_HAOP, stored.files[CONFIG])
+        applied.restore_missing_files(root, files)
+        if application:
+            if text := application.found.stand_in:
+                state_file.replace(Path(application.found.project.files[0]), text.encode(), mode=0o600)
+            application.write_record()
+        state_file.replace(root / CONFIG, config.encode(), mode=0o644)
+        state_file.replace(root / ENV, env, mode=0o600)
+
+
+def run(
+    root: Path,
+    stored: StoredProject,
+    request: Request,
+    options: Options,
+    operator: Operator,
+    report: Callable[[Recovery], None],
+) -> Restored:
+    """Restore the data of the written project in `root`, and start it. After a failure it can be called again."""
+    begun, cluster = STORE_RESTORE.read(root / DOT_HAOP), Cluster.of(load_folder(root))
+    assert begun
+    if begun.url != stored.access.url:
+        raise Refused(f"{root} is being restored from {begun.url}", hint="name that store, or use another folder")
+    with (
+        command_lock.held(cluster.project, cluster.engine, "restore", replacing=True),
+        on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"),
+    ):
+        migration.migrate_if_needed(cluster.project)
+        cluster = _with_options(cluster, stored, options)
+        if replacement.pending(cluster.project):
+            operator.caution("an earlier call has restored the data, to its own target; they are started")
+            assessment = up.up(cluster, operator, lambda _plan: True)
+        else:
+            _create_protected_container(cluster, operator)
+            request = replace(request, lineage=stored.lineage.name) if stored.is_chosen else request
+            fit = new_cluster.fitted_to_data if begun.is_new_cluster else None
+            cluster, assessment = up_from_backup(cluster, request, operator, report, prune=False, fit=fit)
+        STORE_RESTORE.remove(cluster.project)
+    if begun.is_new_cluster:
+        return Restored(cluster, assessment, _about_new_cluster(cluster))
+    return Restored(cluster, assessment, begun.next_step)
+
+
+def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:
+    """End the rehearsal: start the heartbeat, and let the offsite service prune. Safe to repeat."""
+    was_rehearsal, cluster = cluster.project.spec.rehearsal, cluster.edited(_rehearsal(False))  # noqa: FBT003 - the key's value
+    assessment = up.up(cluster, operator, operator.consent)
+    if was_rehearsal:
+        record(cluster.project, "restore --production", "this project replaces production")
+    return cluster, assessment
+
+
+def _rehearsal(value: bool) -> Edit:  # noqa: FBT001 - the key's value
+    return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=value or None))
+
+
+def _create_repository(folder: Path) -> None:
+    """Create the folder for backups. Its mark keeps a plain `haop up` from starting an empty database."""
+    init.create_backup_folder(init.Protection(str(folder)))
+    if not other_machine.has_files(folder):
+        with suppress(PermissionError):  # root has made the folder; the first fetch marks it
+            state_file.replace(folder / FETCHING, b"-\n", mode=0o644)
+
+
+def _with_options(cluster: Cluster, stored: StoredProject, options: Options) -> Cluster:
+    """Return the cluster with the options of this call, which may differ from those of the first."""
+    project = cluster.project
+    edits = [*stored.access.edits, *plan.image_edits(project.spec, options.image)]
+    if options.is_production:
+        edits.append(_rehearsal(False))  # noqa: FBT003 - the key's value
+    if options.backup:
+        folder = repository_folder.check_new(project.root, options.backup, project.root, may_have_backups=True)
+        _create_repository(folder)
+        edits.append(plan.repository_edit(folder, project.root))
+    return save_edits(cluster.edited(*edits))
+
+
+def _create_protected_container(cluster: Cluster, operator: Operator) -> None:
+    """Create the container without starting it: haop's own services need its image."""
+    runtime, origin = cluster.runtime, ORIGIN.read_if_intact(cluster.project)
+    if not (isinstance(runtime, ContainerRuntime) and origin):
+        return
+    if (found := runtime.server.inspect()) and found["State"]["Status"] != "created":
+        return
+    project = ComposeProject(**origin.project)
+    try:
+        with operator.step(f"create the container of {origin.service}"):
+            compose_project.create(project, origin.service)
+    except HaopError as error:
+        error.hint = (
+            f"check the image and the mounts of {origin.service} in {project.files[0]}; then repeat this command"
+        )
+        raise
+
+
+def _about_new_cluster(cluster: Cluster) -> str:
+    spec, folder = cluster.project.spec, shlex.quote(os.path.relpath(cluster.project.root))
+    return (
+        f"{spec.owner} has a new password. To keep the former one, set it as DATABASE_PASSWORD in {ENV}; add your "
+        f"former settings to {CONFIG}; then: haop -C {folder} up"
+    )

@@ -1,0 +1,118 @@
+"""Finds the application's Compose files on the new machine. Without any, a file with only the database stands in."""
+
+import os
+import tempfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from haop.application import compose_project, override_file, relocation, without_override, yaml_compose
+from haop.application.compose_project import ComposeProject
+from haop.application.override import Override
+from haop.application.yaml_text import dumps
+from haop.errors import HaopError, Refused
+
+_HEADING = """\
+# Written by haop restore --from, because this folder had no Compose file. It has only the database.
+# Replace it with your application's own file, and then run: {command}
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostService:
+    """The database's Compose service on the lost machine."""
+
+    project: ComposeProject  # with only the user's files
+    name: str
+    volume: str  # or a folder
+    mount: str
+    keys: Mapping[str, Any] = field(repr=False)  # of the service, as far as the server needs them
+    command: str  # that takes up the user's own files
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FoundService:
+    """The database's Compose service on this machine."""
+
+    project: ComposeProject
+    volume: str
+    stand_in: str = field(default="", repr=False)  # the text of the project's only file, which is yet to be written
+
+
+def find(lost: LostService, folder: Path) -> FoundService:
+    """Return the service as the folder's Compose files declare it. Changes nothing.
+
+    Raises:
+        Refused: the folder has only some of the files, or Compose cannot read them.
+    """
+    old = lost.project
+    project = replace(
+        old,
+        name="" if compose_project.has_default_name(old) and compose_project.name_for_folder(str(folder)) else old.name,
+        folder=str(folder),
+        files=_paths_in(folder, old.files, old.folder),
+        env_files=_paths_in(folder, old.env_files, old.folder),
+    )
+    if not compose_project.existing_files(project):
+        if not (default := compose_project.default_file(folder)):
+            return _with_stand_in(lost, project)
+        project = replace(project, files=[str(each) for each in (default, *compose_project.override_files(folder)[:1])])
+    if missing := [file for file in (*project.files, *project.env_files) if not Path(file).is_file()]:
+        raise Refused(
+            f"the application was started with {os.path.relpath(missing[0], folder)}, which {folder} lacks",
+            hint="copy that file here; or restore only the database, in an empty folder",
+        )
+    config = _configuration(project, lost.name)
+    mounts = (each for each in compose_project.mounts(config, lost.name) if Path(each["target"]) == Path(lost.mount))
+    volume = next((each["source"] for each in mounts if each.get("source")), None)
+    project = replace(project, name=config["name"])
+    return FoundService(project=project, volume=volume or moved_volume(lost.volume, old, project))
+
+
+def moved_volume(volume: str, old: ComposeProject, new: ComposeProject) -> str:
+    """Return the name that Compose gives a volume or folder of the project `old` in the project `new`."""
+    if volume.startswith(f"{old.name}_"):
+        return new.name + volume.removeprefix(old.name)
+    return relocation.moved_path(volume, old.folder, new.folder)
+
+
+def _paths_in(folder: Path, paths: Sequence[str], old_folder: str) -> list[str]:
+    """Return the paths relative to the new folder. A file outside the old folder stays, if this machine has it."""
+    return [
+        path
+        if not Path(path).is_relative_to(old_folder) and os.path.isfile(path)  # noqa: PTH113 - it never raises
+        else os.path.normpath(folder / os.path.relpath(path, old_folder))
+        for path in paths
+    ]
+
+
+def _configuration(project: ComposeProject, service: str) -> Mapping[str, Any]:
+    """Return the merged configuration, without an override that a checkout has brought along."""
+    file = override_file.file_with_override(Path(project.folder))
+    try:
+        if str(file) not in project.files:
+            return compose_project.configuration(project, service)
+        with tempfile.TemporaryDirectory() as private:
+            override = Override(project=project, service=service, file=str(file), copy=None, text="")
+            return without_override.configuration(override, Path(private), service)
+    except HaopError as error:
+        hint = "copy the application's own .env here, too; or restore only the database, in an empty folder"
+        raise Refused(f"Compose cannot read {service} in {project.folder}: {error.message}", hint=hint) from error
+
+
+def _with_stand_in(lost: LostService, project: ComposeProject) -> FoundService:
+    """Describe a Compose file whose volume has the name that the application's own file will give it here."""
+    file = Path(project.folder, Path(next(iter(project.files), "compose.yaml")).name)
+    lines = [f"name: {dumps(project.name)}"] if project.name else []
+    name = project.name or compose_project.name_for_folder(project.folder)
+    project = replace(project, name=name, files=[str(file)], env_files=())
+    volume = moved_volume(lost.volume, lost.project, project)
+    key = volume.removeprefix(f"{name}_")
+    keys = {**lost.keys, "restart": "unless-stopped", "volumes": [f"{key}:{lost.mount}"]}
+    lines += ["services:", f"  {dumps(lost.name)}:"]
+    lines += (f"    {each}: {dumps(value)}" for each, value in keys.items() if value)
+    if not volume.startswith("/"):
+        lines += ["volumes:", f"  {dumps(key)}: {dumps({'name': volume})}"]
+    text = _HEADING.format(command=lost.command) + yaml_compose.escape_dollars("\n".join(lines))
+    return FoundService(project=project, volume=volume, stand_in=f"{text}\n")

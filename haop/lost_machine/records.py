@@ -1,0 +1,28 @@
+"""What `haop restore --from` stores."""
+
+from dataclasses import dataclass
+
+from haop.state.record import Deleted, Location, Record
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoreRestore:
+    """A restore whose project is written, and whose database does not run yet."""
+
+    url: str
+    lineage: str  # whose configuration the project has
+    is_new_cluster: bool  # the store had no configuration
+    next_step: str = ""  # for the operator, once the database runs
+
+
+STORE_RESTORE = Record(
+    "restore-from.json", StoreRestore, about="The `haop restore --from` that has begun.", location=Location.PROJECT
+)
+OTHER_CONFIG = Record(
+    "haop.toml.from-*",
+    bytes,
+    about="The `haop.toml` of the store, or of the folder, as it was before `haop restore --from`.",
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
+)

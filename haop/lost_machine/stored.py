@@ -1,0 +1,99 @@
+"""Reads what an offsite store has of a lost project: its lines of backups, and its configuration."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+
+from haop.backup import choice, repository
+from haop.backup.from_backup import Request
+from haop.backup.repository import Lineage
+from haop.backup.service import as_of
+from haop.backup.store.access import StoreAccess
+from haop.backup.store.client import StoreClient
+from haop.errors import HaopError, Refused
+from haop.model.config.spec import ClusterSpec
+from haop.model.config.table import SpecError
+from haop.operations.other_machine import parse_spec
+from haop.project import CONFIG, ENV, applied
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredProject:
+    """The line of a store that is to be restored."""
+
+    access: StoreAccess
+    lineage: Lineage
+    is_chosen: bool  # by the operator; else it is the only line that may be production's
+    target: str  # in words
+    files: applied.Files = field(repr=False)  # none if the line has no configuration for its backups
+
+    def text(self, name: str) -> str:
+        """Return the content of a stored file; "" if the store lacks it."""
+        return self.files.get(name, b"").decode()
+
+    @property
+    def spec(self) -> ClusterSpec | None:
+        return parse_spec(self.text(CONFIG)) if self.files else None
+
+
+def read(access: StoreAccess, request: Request, progress: Progress) -> StoredProject:
+    """Choose the store's line, check that it has the target, and read its configuration. Changes nothing.
+
+    Raises:
+        Refused: the store cannot be read, as with a wrong password, or cannot give the target.
+    """
+
+    def run(*arguments: str) -> str:
+        try:
+            return StoreClient(access).run(*as_of(request.store_time), *arguments)
+        except HaopError as error:
+            raise Refused(error.message, hint=error.hint) from error
+
+    with progress.step(f"list {access.url}"):
+        found = repository.parse_lineages(run("list").splitlines())
+    if not found:
+        raise Refused(f"{access.url} has no backups", hint="check the URL: it must end with the project's own folder")
+    lineage, is_chosen = _choose(found, request)
+    try:
+        route = choice.find_route(lineage.repository, request.target, SYSTEM_CLOCK.now())
+    except Refused as error:  # its hint names commands that need a project
+        error.hint = "; ".join(_contents(each) for each in found)
+        raise
+    with progress.step("read the configuration"):
+        files = _unpack(run("configuration", lineage.name), lineage)
+    return StoredProject(access=access, lineage=lineage, is_chosen=is_chosen, target=route.title, files=files)
+
+
+def _choose(found: Sequence[Lineage], request: Request) -> tuple[Lineage, bool]:
+    if not request.lineage:
+        possible = repository.active_lineages(found)
+        return (request.ask(possible), True) if len(possible) > 1 else (possible[0], False)
+    if request.lineage.startswith("timeline-"):  # within the first line; the recovery checks it
+        return found[0], False
+    if not (named := next((each for each in found if each.name == request.lineage), None)):
+        raise Refused(f"there is no line '{request.lineage}'", hint=". ".join(map(str, found)))
+    return named, True
+
+
+def _contents(lineage: Lineage) -> str:
+    content = lineage.repository
+    names = [each.id for each in content.backups if content.is_standalone(each)] + [p.name for p in content.points]
+    parts = [*map(str, content.ranges), *(f"--to-name {name}" for name in dict.fromkeys(names))]
+    return f"--line {lineage.name} has {', '.join(parts) or 'no complete backup'}"
+
+
+def _unpack(text: str, lineage: Lineage) -> applied.Files:
+    try:
+        files = applied.decode(text.encode()) if text.strip() else {}
+        if not files:
+            return {}
+        spec = parse_spec(files[CONFIG].decode())
+        files[ENV].decode()
+    except (SpecError, ValueError, KeyError) as error:
+        hint = "install a haop that is at least as new as the lost machine's"
+        raise Refused(f"the store's configuration cannot be read: {error}", hint=hint) from error
+    if lineage.repository.postgres not in {None, spec.postgres}:  # it was applied during an upgrade
+        return {}
+    return {name: each for name, each in files.items() if applied.is_portable(PurePosixPath(name))}
