@@ -57,7 +57,7 @@ def render(
     assert old.service
     lacks_user = old.user == "postgres" and "PGUSER" not in old.environment
     facts = _ServiceFacts(old.service, data_volume.mount, server.port, lacks_user, old.has_health_check)
-    return _render(project, facts, config, folder, spec, image)
+    return _render(project, facts, config, folder, spec, image=image)
 
 
 def render_from_files(project: ComposeProject, folder: Path, spec: ClusterSpec) -> Override:
@@ -81,7 +81,7 @@ def render_from_files(project: ComposeProject, folder: Path, spec: ClusterSpec) 
         has_health_check="service_healthy" in conditions,
     )
     image = database_image.image_for_override(spec, compose_project.image_of(config))
-    return _render(project, facts, config, folder, spec, image)
+    return _render(project, facts, config, folder, spec, image=image)
 
 
 def _render(
@@ -90,6 +90,7 @@ def _render(
     config: Mapping[str, Any],
     folder: Path,
     spec: ClusterSpec,
+    *,
     image: str | None,
 ) -> Override:
     variables = {"HAOP_PORT": str(service.port)} if service.port != _INNER_PORT else {}

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.adoption.container import connect_client
-from haop.adoption.records import AGREED_PASSWORDS
+from haop.adoption.records import AGREED_PASSWORDS, RESTORED_VERIFIERS
 from haop.application import compose_project, logins
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster, sessions
@@ -28,6 +28,7 @@ from haop.postgres import replication, roles
 from haop.postgres.connection import BoundedConnection, connected
 from haop.project import ENV, Edit, env_file, retired_passwords
 from haop.project.audit import record
+from haop.state.core import replacement
 from haop.state.core.passwords import HELD_PASSWORDS
 from haop.state.record import Record
 from haop.system.tolerance import tolerated
@@ -100,6 +101,8 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
             for role in (before.keys() & stored.keys()) - {*differing}:
                 if before[role] in held and in_env[role] not in held:
                     wanted[role] = before[role]
+        if may_set:
+            wanted |= _after_lost_machine(cluster, stored, wanted)
         _store_if_changed(
             cluster, HELD_PASSWORDS, {role: each for role, each in wanted.items() if each != in_env[role]}
         )
@@ -109,6 +112,33 @@ def reconcile(cluster: Cluster, *, may_set: bool) -> None:
                     _warn_of_reset(
                         role, "DATABASE_PASSWORD" if role == cluster.project.spec.owner else "POSTGRES_PASSWORD"
                     )
+
+
+def _after_lost_machine(cluster: Cluster, stored: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
+    """Return the restored passwords that were reset, and that the application's variables have meanwhile.
+
+    The record of the application's passwords is lost with its machine, and its files may arrive after the restore.
+    """
+    replaced, waiting = replacement.pending(cluster.project), _recorded(cluster, RESTORED_VERIFIERS)
+    is_restored = bool(replaced and replaced.by == replacement.FROM_BACKUP)
+    if not (is_restored or waiting):
+        return {}
+    held, owner = application_passwords(cluster), cluster.project.spec.owner
+    if is_restored:
+        reset = (
+            role for role in stored if stored[role] and not roles.password_matches(stored[role], role, wanted[role])
+        )
+        waiting = {role: stored[role] for role in reset} | waiting
+        if owner in wanted and owner not in waiting and wanted[owner] not in held:
+            _LOG.warning(
+                "no variable of your stack has the restored password of %s; if your application has a later one, "
+                "write that as DATABASE_PASSWORD into haop's .env, then: haop up",
+                owner,
+            )
+    known = waiting.keys() & stored.keys()
+    found = {role: each for role in known for each in held if roles.password_matches(waiting[role], role, each)}
+    _store_if_changed(cluster, RESTORED_VERIFIERS, {role: waiting[role] for role in known - found.keys()})
+    return found
 
 
 def _warn_of_reset(role: str, key: str) -> None:

@@ -8,3 +8,9 @@ AGREED_PASSWORDS = Record(
     about="The last passwords that both `.env` and an adopted database had.",
     secret=True,
 )
+RESTORED_VERIFIERS = Record(
+    "secrets/restored_verifiers.json",
+    dict[str, str],
+    about="The verifiers of restored passwords that no variable had, until the application's files arrive.",
+    secret=True,
+)

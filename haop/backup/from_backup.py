@@ -307,7 +307,7 @@ def restore_first_node(cluster: Cluster, request: Request, progress: Progress) -
             recovery.stage(node, progress, "primary", note_of_new_cluster(recovery))
         outcome.detail = recovery.choice.summary
         service.run("restored")
-        replacement.begin(cluster.project, "up --from-backup", are_older=True)
+        replacement.begin(cluster.project, replacement.FROM_BACKUP, are_older=True)
         restorable(cluster).activate_restored_data(node, node)
     return recovery, origin
 

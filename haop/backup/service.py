@@ -284,6 +284,10 @@ class OffsiteStore:
         self._run("discard")
 
     def _run(self, *arguments: str) -> str:
-        as_of = ("at", self.time.astimezone(UTC).isoformat()) if self.time else ()
         with concise_errors():
-            return self.cluster.runtime.run_script(self.service, *as_of, *arguments)
+            return self.cluster.runtime.run_script(self.service, *as_of(self.time), *arguments)
+
+
+def as_of(time: datetime | None) -> tuple[str, ...]:
+    """Return the arguments before a command with which `offsite.sh` reads the store as it was at a time."""
+    return ("at", time.astimezone(UTC).isoformat()) if time else ()

@@ -15,6 +15,7 @@ from haop.backup.from_backup import Request
 from haop.backup.layout import FETCHING
 from haop.backup.recovery import Recovery
 from haop.backup.request import up_from_backup
+from haop.backup.store import recovery_file
 from haop.cluster import Cluster, command_lock
 from haop.errors import HaopError, Refused
 from haop.lost_machine import new_cluster, plan
@@ -84,6 +85,7 @@ def run(
     request: Request,
     options: Options,
     operator: Operator,
+    *,
     report: Callable[[Recovery], None],
 ) -> Restored:
     """Restore the data of the written project in `root`, and start it. After a failure it can be called again."""
@@ -97,6 +99,7 @@ def run(
     ):
         migration.migrate_if_needed(cluster.project)
         cluster = _with_options(cluster, stored, options)
+        recovery_file.update(cluster.project)  # else `haop up` would ask to keep a file that the operator has just used
         if replacement.pending(cluster.project):
             operator.caution("an earlier call has restored the data, to its own target; they are started")
             assessment = up.up(cluster, operator, lambda _plan: True)

@@ -43,7 +43,7 @@ def from_store(
     if planned:
         question = "Does this machine replace production? For a rehearsal, answer no."
         command.write_project(planned, is_production=options.is_production or (not yes and terminal.allows(question)))
-    done = command.run(root, found, request, options, terminal, lambda recovery: show(results.recovered(recovery)))
+    done = command.run(root, found, request, options, terminal, report=lambda each: show(results.recovered(each)))
     for finding in unlogged.warnings(done.cluster, "after a restore"):
         terminal.warn(finding.message)
     result = started(done.cluster, done.assessment)

@@ -12,6 +12,7 @@ from haop.model.hint import Hint
 from haop.state.record import Deleted, Folders, Record
 
 ADOPT = "adopt"  # the only command whose backups have no history
+FROM_BACKUP = "up --from-backup"
 MOVE_BACK = "move --back"  # the only command that starts older data as they are
 
 
