@@ -94,6 +94,7 @@ def existing_files(project: ComposeProject) -> list[str]:
 @contextmanager
 def private_file(path: Path, text: str) -> Iterator[None]:
     """Provide a file that only this user can read during the block, for a text with the application's secrets."""
+    state_file.make_folder(path.parent, mode=0o700)
     state_file.replace(path, text, mode=0o600, durable=False)
     try:
         yield

@@ -3,7 +3,6 @@
 import os
 import shlex
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -12,7 +11,6 @@ from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
 from haop.backup.from_backup import Request
-from haop.backup.layout import FETCHING
 from haop.backup.recovery import Recovery
 from haop.backup.request import up_from_backup
 from haop.backup.store import recovery_file
@@ -22,7 +20,8 @@ from haop.lost_machine import new_cluster, plan
 from haop.lost_machine.plan import Options, Plan
 from haop.lost_machine.records import OTHER_CONFIG, STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
-from haop.operations import init, other_machine, up
+from haop.lost_machine.unfinished import has_started
+from haop.operations import init, up
 from haop.operations.apply import save_edits
 from haop.operations.status import Assessment
 from haop.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
@@ -47,7 +46,13 @@ class Restored:
 
 def has_begun(root: Path) -> bool:
     """Return whether an earlier call has written the project, and has not started its database."""
-    return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists()
+    return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists() and not has_started(load_folder(root))
+
+
+def variables_of_begun(start: Path) -> dict[str, str] | None:
+    """Return the store's address and secrets that an unfinished restore in or below `start` has written."""
+    roots = (path.parents[1] for each in ("", "*/") for path in start.glob(each + STORE_RESTORE.in_project))
+    return next((recovery_file.variables(load_folder(root)) for root in roots if has_begun(root)), None)
 
 
 def write_project(planned: Plan, *, is_production: bool) -> None:
@@ -57,12 +62,11 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
     env, config = files.pop(ENV), _rehearsal(not is_production).change(files.pop(CONFIG).decode())
     begun = StoreRestore(
         url=stored.access.url,
-        lineage=stored.lineage.name,
         is_new_cluster=not stored.files,
         next_step=application.next_step if application else "",
     )
     with defer_signals():
-        _create_repository(planned.repository)
+        init.create_backup_folder(init.Protection(str(planned.repository)))
         state_file.make_folder(root, mode=0o755)
         identity.forget_project_folder(root)
         if (root / CONFIG).exists() and not STORE_RESTORE.exists(root / DOT_HAOP):
@@ -127,14 +131,6 @@ def _rehearsal(value: bool) -> Edit:  # noqa: FBT001 - the key's value
     return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=value or None))
 
 
-def _create_repository(folder: Path) -> None:
-    """Create the folder for backups. Its mark keeps a plain `haop up` from starting an empty database."""
-    init.create_backup_folder(init.Protection(str(folder)))
-    if not other_machine.has_files(folder):
-        with suppress(PermissionError):  # root has made the folder; the first fetch marks it
-            state_file.replace(folder / FETCHING, b"-\n", mode=0o644)
-
-
 def _with_options(cluster: Cluster, stored: StoredProject, options: Options) -> Cluster:
     """Return the cluster with the options of this call, which may differ from those of the first."""
     project = cluster.project
@@ -143,7 +139,7 @@ def _with_options(cluster: Cluster, stored: StoredProject, options: Options) -> 
         edits.append(_rehearsal(False))  # noqa: FBT003 - the key's value
     if options.backup:
         folder = repository_folder.check_new(project.root, options.backup, project.root, may_have_backups=True)
-        _create_repository(folder)
+        init.create_backup_folder(init.Protection(str(folder)))
         edits.append(plan.repository_edit(folder, project.root))
     return save_edits(cluster.edited(*edits))
 

@@ -175,7 +175,8 @@ def _require_free(root: Path, *, is_stored: bool) -> None:
         raise Refused(f"cannot write to {root}", hint="restore in a folder that is yours")
     is_checkout = is_stored and (root / CONFIG).exists()
     names = (ENV, DOT_HAOP) if is_checkout else (ENV, DOT_HAOP, CONFIG, STACK)
-    if any(os.path.lexists(root / name) for name in names) and not STORE_RESTORE.exists(root / DOT_HAOP):
+    is_half_written = STORE_RESTORE.exists(root / DOT_HAOP) and not (root / ENV).exists()
+    if any(os.path.lexists(root / name) for name in names) and not is_half_written:
         raise _taken_error(root)
     location.require_trusted_destination(root)
 

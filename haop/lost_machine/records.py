@@ -10,7 +10,6 @@ class StoreRestore:
     """A restore whose project is written, and whose database does not run yet."""
 
     url: str
-    lineage: str  # whose configuration the project has
     is_new_cluster: bool  # the store had no configuration
     next_step: str = ""  # for the operator, once the database runs
 

@@ -30,7 +30,8 @@ def from_store(
             raise Refused("--backup: no folder is named", hint="for example: --backup /mnt/backups/shop")
         options = replace(options, backup=str(start / os.path.expanduser(options.backup)))  # noqa: PTH111 - it never raises
     become_owner(start)
-    access = store_options.access(source, start, "--from", may_ask=not yes, needs_password=True)
+    known = command.variables_of_begun(start)
+    access = store_options.access(source, start, "--from", may_ask=not yes, needs_password=True, of_project=known)
     found = stored.read(access, request, terminal)
     show("\n".join(plan.summary(found)))
     root = plan.project_folder(found, start)

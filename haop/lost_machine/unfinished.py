@@ -1,0 +1,24 @@
+"""A `haop restore --from` that has written the project, and not its data. `haop up` would start an empty database."""
+
+import shlex
+from collections.abc import Iterator
+
+from haop.lost_machine.records import STORE_RESTORE
+from haop.project import Project, locks
+from haop.project.unfinished import Unfinished, in_progress, interrupted_finding
+from haop.state.core import replacement
+
+
+def unfinished(project: Project) -> Iterator[Unfinished]:
+    if not (begun := STORE_RESTORE.read(project)) or replacement.pending(project) or has_started(project):
+        return
+    if locks.command_record(project) and not locks.COMMAND.command(project):
+        yield in_progress("haop restore --from")
+        return
+    hint = f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}"
+    yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore --from"})
+
+
+def has_started(project: Project) -> bool:
+    """Return whether the restored database has been started, if only by a `haop up` after an interruption."""
+    return any((event.action, event.outcome) == ("up", "done") for event in project.newest_events())
