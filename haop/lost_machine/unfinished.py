@@ -5,15 +5,14 @@ from collections.abc import Iterator
 
 from haop.lost_machine.records import STORE_RESTORE
 from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, in_progress, interrupted_finding
+from haop.project.unfinished import Unfinished, interrupted_finding
 from haop.state.core import replacement
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
     if not (begun := STORE_RESTORE.read(project)) or replacement.pending(project) or has_started(project):
         return
-    if locks.command_record(project) and not locks.COMMAND.command(project):
-        yield in_progress("haop restore --from")
+    if locks.command_record(project):  # the restore itself
         return
     hint = f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}"
     yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore --from"})
