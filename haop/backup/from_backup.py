@@ -23,7 +23,7 @@ from haop.model.server import Fork
 from haop.model.service import State
 from haop.operations import declared
 from haop.operations.apply import apply
-from haop.project import locks
+from haop.project import applied, locks
 from haop.project.audit import audited
 from haop.state.core import replacement
 from haop.system.clock import SYSTEM_CLOCK
@@ -99,6 +99,10 @@ class Origin:
         elif lineage.restored_at and request.lineage is None and len(repository.active_lineages(found)) == 1:
             recovery.warnings.append(f"this is the line {lineage}. For an earlier one see: haop backup list --offsite")
         return recovery
+
+    def configuration(self) -> applied.Files:
+        """Return the project's files that the store has for the chosen lineage, if any."""
+        return self._store.configuration(self._lineage) if self._store and self._lineage else {}
 
     def fetch_rest(self) -> str | None:
         """Fetch the other backups and the older WAL once the cluster runs. Returns the error message, if any."""

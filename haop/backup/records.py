@@ -37,3 +37,11 @@ FORMER_RECOVERY_FILES = Entry(
     deleted=Deleted.BY_USER,
     secret=True,
 )
+STORED_FILE = Record(
+    "*.from-store",
+    bytes,
+    about="The `haop.toml` or `.env` of the offsite store, if a restore has started the database with another one.",
+    location=Location.PROJECT,
+    deleted=Deleted.BY_USER,
+    secret=True,
+)

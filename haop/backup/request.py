@@ -4,12 +4,15 @@ from collections.abc import Callable
 
 from haop.backup import from_backup, restore
 from haop.backup.recovery import Recovery
+from haop.backup.store import outdated_files
 from haop.cluster import Cluster
 from haop.cluster.feature import features
+from haop.errors import HaopError
 from haop.operations import placement, rejoin, up, up_steps
 from haop.operations.status import Assessment
 from haop.project import differences, locks
 from haop.system.dialogue import Operator, on_interrupt
+from haop.system.tolerance import tolerated
 
 
 def restore_cluster(cluster: Cluster, plan: restore.Plan, operator: Operator) -> tuple[Assessment, str | None]:
@@ -36,13 +39,18 @@ def up_from_backup(
 ) -> tuple[Cluster, Assessment]:
     """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster.
 
-    `fit` changes the configuration for the restored data, before they start.
+    `fit` adapts a configuration that haop has written to the restored data. The user's own is only compared with the
+    store's.
     """
     for feature in features(cluster.deployment):
         feature.before_up_from_backup(cluster, operator)
     cluster = placement.for_up(up_steps.adapt_configuration(cluster, operator), operator)
     recovery, origin = from_backup.restore_first_node(cluster, request, operator)
-    cluster = fit(cluster, recovery) if fit else cluster
+    if fit:
+        cluster = fit(cluster, recovery)
+    else:
+        with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
+            outdated_files.warn(cluster.project, origin.configuration(), operator)
     report(recovery)
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)
     if problem := origin.fetch_rest():

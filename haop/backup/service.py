@@ -19,7 +19,7 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
 from haop.operations import render
 from haop.operations.apply import apply
-from haop.project import locks, migration
+from haop.project import applied, locks, migration
 from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
@@ -278,6 +278,10 @@ class OffsiteStore:
     def fetch_rest(self, lineage: Lineage, segment: str) -> None:
         """Download a lineage's remaining backups, and its WAL before `segment`, into the repository."""
         self._run("fetch_rest", lineage.name, segment)
+
+    def configuration(self, lineage: Lineage) -> applied.Files:
+        """Return the files that a lineage's cluster has last applied; none if it has not stored them."""
+        return applied.decode(self._run("configuration", lineage.name).strip().encode() or b"{}")
 
     def discard(self) -> None:
         """Empty a repository that was being fetched."""

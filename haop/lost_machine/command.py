@@ -11,6 +11,7 @@ from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
 from haop.backup.from_backup import Request
+from haop.backup.records import STORED_FILE
 from haop.backup.recovery import Recovery
 from haop.backup.request import up_from_backup
 from haop.backup.store import recovery_file
@@ -18,7 +19,7 @@ from haop.cluster import Cluster, command_lock
 from haop.errors import HaopError, Refused
 from haop.lost_machine import new_cluster, plan
 from haop.lost_machine.plan import Options, Plan
-from haop.lost_machine.records import OTHER_CONFIG, STORE_RESTORE, StoreRestore
+from haop.lost_machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
 from haop.lost_machine.unfinished import has_started
 from haop.operations import init, up
@@ -70,10 +71,10 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
         state_file.make_folder(root, mode=0o755)
         identity.forget_project_folder(root)
         if (root / CONFIG).exists() and not STORE_RESTORE.exists(root / DOT_HAOP):
-            OTHER_CONFIG.named("folder").write(root / DOT_HAOP, (root / CONFIG).read_bytes())
+            REPLACED_CONFIG.write(root / DOT_HAOP, (root / CONFIG).read_bytes())
         STORE_RESTORE.write(root / DOT_HAOP, begun)
         if planned.changes and stored.files:
-            OTHER_CONFIG.named("store").write(root / DOT_HAOP, stored.files[CONFIG])
+            STORED_FILE.named(CONFIG).write(root / DOT_HAOP, stored.files[CONFIG])
         applied.restore_missing_files(root, files)
         if application:
             if text := application.found.stand_in:
@@ -110,7 +111,7 @@ def run(
         else:
             _create_protected_container(cluster, operator)
             request = replace(request, lineage=stored.lineage.name) if stored.is_chosen else request
-            fit = new_cluster.fitted_to_data if begun.is_new_cluster else None
+            fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged
             cluster, assessment = up_from_backup(cluster, request, operator, report, prune=False, fit=fit)
         STORE_RESTORE.remove(cluster.project)
     if begun.is_new_cluster:
@@ -129,6 +130,10 @@ def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, A
 
 def _rehearsal(value: bool) -> Edit:  # noqa: FBT001 - the key's value
     return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=value or None))
+
+
+def _unchanged(cluster: Cluster, _recovery: Recovery) -> Cluster:
+    return cluster
 
 
 def _with_options(cluster: Cluster, stored: StoredProject, options: Options) -> Cluster:

@@ -17,10 +17,10 @@ class StoreRestore:
 STORE_RESTORE = Record(
     "restore-from.json", StoreRestore, about="The `haop restore --from` that has begun.", location=Location.PROJECT
 )
-OTHER_CONFIG = Record(
-    "haop.toml.from-*",
+REPLACED_CONFIG = Record(
+    "haop.toml.from-folder",
     bytes,
-    about="The `haop.toml` of the store, or of the folder, as it was before `haop restore --from`.",
+    about="A checkout's `haop.toml` that `haop restore --from` has replaced with the store's.",
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,
     secret=True,

@@ -43,6 +43,12 @@ def unapplied_changes(applied: Project, desired: Project) -> dict[str, str]:
     return changes
 
 
+def changed_keys(old: str, new: str) -> list[str]:
+    """Return the keys in which two texts of `haop.toml` differ."""
+    before, after = (reading.parse(reading.normalise_text(each)) for each in (old, new))
+    return [key for key, _ in _key_changes(before, after, "")]
+
+
 def _key_changes(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:
     for key in {**old, **new}:
         before, after, name = _by_name(old.get(key)), _by_name(new.get(key)), prefix + key
