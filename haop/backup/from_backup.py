@@ -334,11 +334,11 @@ def _best_service(services: Sequence[BackupService], target: Target) -> BackupSe
     return max(services, key=rank)
 
 
-def note_of_new_cluster(recovery: Recovery) -> str:
+def note_of_new_cluster(recovery: Recovery, *, is_copy: bool = False) -> str:
     """Return the note for the timeline history file that gives a restored cluster its own writer name."""
     end, _ = recovery.repository.last_segment
     writer = f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}-{secrets.token_hex(2)}"
-    return repository.restore_note(recovery.repository.history, end, writer)
+    return repository.restore_note(recovery.repository.history, end, repository.COPY_PREFIX * is_copy + writer)
 
 
 def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:

@@ -17,6 +17,7 @@ from haop.model.lsn import Lsn
 from haop.model.server import Fork
 
 ORIGINAL = "-"  # the writer that was not restored from backups
+COPY_PREFIX = "copy-"  # of the writer that `haop copy` has made
 _LSN = "[0-9A-F]{1,8}/[0-9A-F]{1,8}"
 _ENTRY = re.compile(rf"(\d+)\s+({_LSN})(?:\s+(.*))?")
 _NOTE = re.compile(rf"haop restore at=(\d{{1,10}}(?:\.\d+)?) left=(\d+) end=({_LSN}) writer=(\S+) after=\S+")

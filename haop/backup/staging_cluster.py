@@ -87,7 +87,7 @@ def create(
         )
         with reading as origin:
             recovery = origin.recovery(request)
-            recovery.stage(node, progress, "separate", note_of_new_cluster(recovery))
+            recovery.stage(node, progress, "separate", note_of_new_cluster(recovery, is_copy=True))
         restorable(cluster).activate_restored_data(node, node)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)

@@ -50,6 +50,7 @@ class _Text(NamedTuple):
     remedy: str
     alert: str | None = None
     may_lose: bool = False
+    lost: str | None = None  # what every such event costs
     needs_nothing: bool = False  # its remedy is true only while the application can write
 
 
@@ -90,6 +91,12 @@ _EVENTS = {
     ("guard kill intruder", "done"): _Text(
         "a server ran on the fenced data of {node}", "warning", "find what started it: haop events", may_lose=True
     ),
+    ("archive gap", "found"): _Text(
+        "the WAL archive has a gap",
+        "warning",
+        "if an old copy of the volume may have been put back, look for your latest rows",
+        lost="restores to a time within the gap; with an old copy of the volume, also commits",
+    ),
     (PROMOTE, "done"): _Text(
         "this machine has taken the writes over",
         "warning",
@@ -125,7 +132,7 @@ def of_event(cluster: str, event: Event, seen: Observation) -> Message:
         "What": title,
         "Why": event.detail,
         "Writes": writes.text,
-        "Lost": event.loss or _loss(seen, unknown if text.may_lose else None),
+        "Lost": event.loss or text.lost or _loss(seen, unknown if text.may_lose else None),
         "Do": writes.remedy if writes.remedy and text.needs_nothing else text.remedy,
     }
     kind = text.kind

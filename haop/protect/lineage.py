@@ -8,6 +8,8 @@ gets only flushed WAL, which a crash does not take from the server.
 from dataclasses import dataclass
 from typing import Self
 
+from haop.backup.repository import COPY_PREFIX, History
+from haop.model.lsn import Lsn
 from haop.postgres.observe import parse_timeline_history
 from haop.protect.records import Verdict
 
@@ -63,11 +65,33 @@ def judge(end: WalEnd, server: ServerWal, postgres: int, before: Verdict) -> tup
     return Verdict.OWN, ""
 
 
+def unproven_gap(end: WalEnd, server: ServerWal) -> str:
+    """Return a warning if the server has removed the WAL that would prove its data to be those of the backups.
+
+    An old copy of the volume that has written past the archive looks the same.
+    """
+    if not end.segment or server.content is not None or server.timeline != int(end.segment[:8], 16):
+        return ""
+    return (
+        "the server has removed WAL that the archive lacks, so haop cannot prove that it has the same data; to get "
+        f"those from before the gap: haop copy FOLDER --to-lsn {Lsn(end.position)} --accept-loss"
+    )
+
+
 def _may_follow(history: str, timeline: int, position: int) -> bool:
     """Return whether a higher timeline was begun by a restore of haop, or after the archive's end at that position."""
-    if "\thaop restore " in history.strip().rpartition("\n")[2]:
+    if "\thaop restore " in history.strip().rpartition("\n")[2] and not _is_staging_cluster(history, timeline):
         return True
     return any(fork.timeline == timeline and fork.at.position >= position for fork in parse_timeline_history(history))
+
+
+def _is_staging_cluster(history: str, timeline: int) -> bool:
+    """Return whether `haop copy` has begun a timeline of the history after the archive's."""
+    lines = [line for line in history.splitlines() if line[:1].isdecimal()]
+    # A line names the timeline that ended, and has the note of the next one.
+    archived = [line for line in lines if int(line.split()[0]) <= timeline][:-1]
+    before, after = ((History.parse(timeline, part) or History(1)).writer for part in (archived, lines))
+    return after != before and after.startswith(COPY_PREFIX)
 
 
 def _lacks_wal(end: WalEnd, server: ServerWal, *, was_older: bool) -> bool:

@@ -98,7 +98,7 @@ class ProtectedServer:
             if not problem:
                 address = routes[1].host, str(routes[1].port), server.started, _sender_timeout(found)
                 self._tell_archive(*address if server.has_roles else ())  # failed logins would fill the server's log
-                result = replace(result, verdict=verdict)
+                result = replace(result, verdict=verdict, gap=lineage.unproven_gap(end, server))
         except HaopError as error:
             return replace(result, why=error.message)
         return result
@@ -139,6 +139,8 @@ class ProtectedServer:
                 EXAMINATION.write(self._project, self._last)
             if self._last.has_other_data and not before.has_other_data:
                 self._project.record("other data", "found", at=SYSTEM_CLOCK.now(), node=NODE, detail=self._last.why)
+            if self._last.gap and self._last.gap != before.gap:
+                self._project.record("archive gap", "found", at=SYSTEM_CLOCK.now(), node=NODE, detail=self._last.gap)
 
 
 def is_running(found: Mapping[str, Any] | None) -> bool:

@@ -1,5 +1,6 @@
 """No state of haop harms a protected database: stopped, frozen, out of disk, or deleted for good."""
 
+import re
 import shutil
 from contextlib import contextmanager
 
@@ -93,6 +94,7 @@ def test_frozen_services_hold_no_commit_shutdown_or_wal(shop):
 
 
 def test_stopped_services_hold_no_wal_and_close_the_gap_with_a_backup(shop):
+    archived = shop.write()
     with in_state(shop, "stop", "start"):
         before = {*shop.repository.glob("backups/*.info")}
         assert_wal_is_removed(shop)
@@ -103,6 +105,9 @@ def test_stopped_services_hold_no_wal_and_close_the_gap_with_a_backup(shop):
     orders = shop.write()
     shop.haop("restore", "--latest", "--yes")
     assert shop.orders() == orders
+    target = re.findall(r"archive gap.* haop copy FOLDER (--to-lsn \S+ --accept-loss)", shop.haop("events"))[-1]
+    shop.haop("restore", *target.split(), "--yes")
+    assert shop.orders() == archived
 
 
 def test_down_with_volumes_leaves_the_users_container_alone(shop):

@@ -8,7 +8,7 @@ import pytest
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
-from haop.protect.lineage import ServerWal, WalEnd, judge
+from haop.protect.lineage import ServerWal, WalEnd, judge, unproven_gap
 from haop.protect.records import Verdict
 
 END = WalEnd.parse("77\n000000020000000000000003 50331648 8192\n 16 d1 00 2a\n 00 00\n")
@@ -50,6 +50,32 @@ notify = {}
 )
 def test_verdict(end, change, before, verdict):
     assert judge(end, replace(SERVER, **change), 17, before)[0] is verdict
+
+
+@pytest.mark.parametrize(
+    ("writers", "verdict"),
+    [
+        pytest.param({1: "-", 2: "copy-a"}, Verdict.OLDER, id="a copy"),
+        pytest.param({1: "copy-a"}, Verdict.OLDER, id="a copy of an earlier timeline"),
+        pytest.param({1: "-", 2: "copy-a", 3: "copy-a"}, Verdict.OLDER, id="a copy with a restore of its own"),
+        pytest.param({1: "copy-a", 2: "copy-a"}, Verdict.OWN, id="a restore of an accepted copy"),
+        pytest.param({1: "-", 2: "b"}, Verdict.OWN, id="a restore on a new machine"),
+    ],
+)
+def test_volume_of_haop_copy_has_other_data(writers, verdict):
+    history = "\n".join(
+        f"{ended}\t0/{ended}\thaop restore at=1 left=2 end=0/9 writer={name} after=-\n"
+        for ended, name in writers.items()
+    )
+    assert judge(END, replace(SERVER, timeline=4, history=history), 17, Verdict.OWN)[0] is verdict
+
+
+def test_gap_names_the_end_of_the_archive():
+    without_segment = replace(SERVER, content=None)
+    assert "--to-lsn 0/3002004 " in unproven_gap(END, without_segment)
+    assert unproven_gap(END, SERVER) == ""
+    assert unproven_gap(END, replace(without_segment, timeline=3)) == ""
+    assert unproven_gap(WalEnd(), without_segment) == ""
 
 
 def test_alerts_need_no_further_container():
