@@ -32,6 +32,13 @@ ELSEWHERE = {
     f'haop copy ../postgres15 --line 7461234567890123456 --postgres 15 --to-time "{TIME}"': (
         "test_both_histories_stay_restorable"
     ),
+    **dict.fromkeys(
+        (
+            f"haop restore {each}"
+            for each in ("--from shop-recovery.env", "--from shop-recovery.env --line original", "--production")
+        ),
+        "test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords",
+    ),
 }
 
 
@@ -184,11 +191,11 @@ def lose_the_cluster(operator):
     operator.note_the_time()
     operator.order(-7)
     operator.lose_all_nodes()
-    operator.follow("up --from-backup --to-time")
+    operator.type("up", "--from-backup", "--to-time", operator.values[TIME])
     assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6]
     operator.order(7)
     operator.lose_all_nodes()
-    operator.follow("up --from-backup --line")
+    operator.type("up", "--from-backup", "--line", "original")
     assert orders(operator.cluster) == [1, 2, 3, 4, 5, 6, 7]
 
 
@@ -230,7 +237,7 @@ def test_documented_backup_commands_work(folder):
 
 @pytest.mark.quick
 def test_the_other_documented_commands_have_tests():
-    tests = "".join(path.read_text() for path in Path(__file__).parent.glob("test_*.py"))
+    tests = "".join(path.read_text() for path in Path(__file__).parents[1].glob("*/test_*.py"))
     assert {*ELSEWHERE} <= {*recipes(*PAGES)}
     assert [name for name in ELSEWHERE.values() if f"def {name}(" not in tests] == []
 

@@ -29,8 +29,8 @@ def stores():
     if not shutil.which("rclone"):
         pytest.skip("rclone is not on this machine")
     with Store("127.0.0.1").running() as store:
-        with archived("local") as cluster:
-            root = cluster.project.root
+        with archived("local") as first:
+            root = first.project.root
             (root / ".env").write_text(env := env_file.with_values((root / ".env").read_text(), SECRETS))
             cluster = configured(root, "postgres.parameters", max_connections=123, work_mem="7MB")
             primary = support.primary_of(cluster)

@@ -1,0 +1,103 @@
+"""What `haop restore --from` makes of a stored project, on a machine that differs from the lost one."""
+
+import socket
+from pathlib import Path
+
+import pytest
+import yaml
+
+from haop.application.compose_project import ComposeProject
+from haop.errors import Refused
+from haop.lost_machine import compose_files, machine
+from haop.model.config.sizing import Machine
+from haop.operations.other_machine import parse_spec
+from haop.project import applied
+from tests import support
+
+CONFIG = """
+nodes = [{{name = "db1", port = {0}}}, {{name = "db2", port = {1}}}]
+[cluster]
+name = "shop"
+postgres = 17
+runtime = "compose"
+[database]
+name = "shop"
+owner = "shop"
+[postgres.sizing]
+shared_buffers = "1GB"
+"""
+
+
+def adapted(monkeypatch, root, more="", memory=8, port=None):
+    monkeypatch.setattr("haop.operations.sizing.measure", lambda *_: Machine(memory * 2**30, None))
+    port = port or support.free_ports(2)
+    config, lines = machine.adapted(CONFIG.format(port, port + 1) + more, root)
+    return parse_spec(config), [line.split()[0] for line in lines]
+
+
+def test_similar_machine_changes_nothing(monkeypatch, tmp_path):
+    spec, changed = adapted(monkeypatch, tmp_path, memory=6)
+    assert (spec.sizing, changed) == ({"shared_buffers": "1GB"}, [])
+
+
+def test_each_thing_that_the_machine_lacks_is_left_out_and_named(monkeypatch, tmp_path):
+    (tmp_path / "here").mkdir()
+    more = f"""
+[compose]
+cpus = 999
+init_scripts = "../gone"
+volumes = ["{tmp_path}/here:/a", "{tmp_path}/gone:/b", "named:/c"]
+[follow]
+[web]
+build = "../gone"
+"""
+    spec, changed = adapted(monkeypatch, tmp_path / "shop", more, memory=2)
+
+    assert changed == [
+        "[follow]", "[web]", "compose.init_scripts", "compose.volumes", "compose.cpus", "postgres.sizing.shared_buffers"
+    ]  # fmt: skip
+    assert spec.compose.volumes == (f"{tmp_path}/here:/a", "named:/c")
+    assert spec.sizing == {"shared_buffers": "256MB"}
+
+
+def test_port_in_use_is_replaced(monkeypatch, tmp_path):
+    with socket.create_server(("127.0.0.1", port := support.free_ports(3))):
+        spec, changed = adapted(monkeypatch, tmp_path, port=port)
+    assert ([node.port for node in spec.nodes], changed) == ([port + 2, port + 1], ["ports"])
+
+
+def lost(volume, name="shop", files=("docker-compose.yml",)):
+    project = ComposeProject(name=name, folder="/srv/shop", files=[f"/srv/shop/{each}" for each in files])
+    keys = {"image": "postgres:17", "command": ["-c", "search_path=$user"]}
+    return compose_files.LostService(project=project, name="db", volume=volume, mount="/data", keys=keys, command="")
+
+
+@pytest.mark.parametrize(
+    ("volume", "project", "here"),
+    [
+        ("shop_data", "shop", "new_data"),
+        ("prod_data", "prod", "prod_data"),
+        ("external", "shop", "external"),
+        ("/srv/shop/data", "shop", "{}/new/data"),
+        ("/mnt/data", "shop", "/mnt/data"),
+    ],
+)
+def test_stand_in_has_the_volume_that_the_applications_file_will_name(tmp_path, volume, project, here):
+    found = compose_files.find(lost(volume, project), tmp_path / "new")
+
+    document = yaml.safe_load(found.stand_in)
+    source = document["services"]["db"]["volumes"][0].removesuffix(":/data")
+    assert document.get("volumes", {}).get(source, {}).get("name", source) == found.volume == here.format(tmp_path)
+    assert document["services"]["db"]["command"] == ["-c", "search_path=$$user"]
+    assert found.project.files == [f"{tmp_path}/new/docker-compose.yml"]
+
+
+def test_missing_one_of_several_compose_files_is_refused(tmp_path):
+    (tmp_path / "base.yml").touch()
+    with pytest.raises(Refused, match=r"started with prod\.yml"):
+        compose_files.find(lost("shop_data", files=("base.yml", "prod.yml")), tmp_path)
+
+
+def test_only_the_projects_own_files_come_from_a_store():
+    names = ("haop.toml", ".haop/tls/ca.key", "../.env", "/etc/x.key", ".haop/tls/../../x.key", "placement.json")
+    assert [name for name in names if applied.is_portable(Path(name))] == ["haop.toml", ".haop/tls/ca.key"]
