@@ -139,6 +139,9 @@ class Origin:
             lineage = request.ask(possible)
         else:
             (lineage,) = possible
+        if lineage.damaged:
+            hint = "if the bucket keeps versions, name a time before the damage: --store-as-of TIME"
+            raise Refused(f"objects of the line {lineage.name} were overwritten or damaged", hint=hint)
         if self._service.read_only and lineage.name in found[0].repository.former:
             self._service = self._service.previous_version(lineage.name)
         elif not self._store and lineage.name != repository.ORIGINAL_LINEAGE:
@@ -160,7 +163,7 @@ class Origin:
         return [lineage for lineage in found if lineage.name not in found[0].repository.former]
 
     def _last_commit_of(self, lineage: Lineage) -> datetime | None:
-        if lineage.repository.postgres not in {None, self._postgres}:
+        if lineage.damaged or lineage.repository.postgres not in {None, self._postgres}:
             return None
         content, history = lineage.repository, lineage.repository.history
         first = next(iter(content.numbers(history)[-_LAST_SEGMENTS:]), 0)

@@ -430,13 +430,21 @@ class Lineage:
     restored_at: datetime | None = None  # when it was restored; None: it is the original
     last_write: datetime | None = None  # when it last wrote
     commit: datetime | None = None  # its last commit, if a scan has found it
+    rehearsal: bool = False  # its owner has not confirmed that it replaces production
+    split: bool = False  # its cluster has left a lineage to another writer, as a cloned or returned machine does
+    damaged: bool = False  # objects of it in the store were overwritten
 
     def __str__(self) -> str:
+        return self._summary() + ("; its objects were overwritten: see --store-as-of" if self.damaged else "")
+
+    def _summary(self) -> str:
         postgres, ended = self.repository.postgres, self.repository.ended
         if ended:
             return f"{self.name}: PostgreSQL {postgres or '?'}, set aside at {local_time(ended)}"
         how = f"PostgreSQL {postgres}, begun" if postgres and not self.repository.restores else "restored from backups"
+        how = "split off from another writer's line" if self.split else how
         origin = f"{how} at {local_time(self.restored_at)}" if self.restored_at else "the first cluster"
+        origin += ", as a rehearsal that was not confirmed as production" if self.rehearsal else ""
         if self.commit:
             return f"{self.name}: {origin}; last commit at {local_time(self.commit)}"
         return f"{self.name}: {origin}" + (
@@ -453,11 +461,11 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
         elif sections:
             sections[-1][1].append(text)
     found = []
-    for (name, *times), texts in sections:
+    for (name, *words), texts in sections:
         content = parse(texts)
-        seconds = [int(each) for each in times if each.isdecimal() and len(each) <= 10]
         restored_at, last_write = (
-            (datetime.fromtimestamp(each, UTC) for each in seconds) if len(seconds) == 2 else (None, None)
+            datetime.fromtimestamp(int(each), UTC) if each.isdecimal() and len(each) <= 10 else None
+            for each in [*words, "", ""][:2]
         )
         # A store of format 2 has no file "writer".
         last_write = last_write or max((each.written for each in content.segments.values()), default=None)
@@ -470,6 +478,9 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
                     repository=content,
                     restored_at=None if name == ORIGINAL_LINEAGE else restored_at,
                     last_write=last_write,
+                    rehearsal="rehearsal" in words,
+                    split="split" in words,
+                    damaged="damaged" in words,
                 )
             )
     return sorted(found, key=lambda lineage: lineage.restored_at or _NEVER)
@@ -478,8 +489,8 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
 def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
     """Return the lineages (each the backups and WAL of one cluster) that have not ended, and so may be production's.
 
-    A lineage has ended if an upgrade has set it aside, or if another was created after its last write. If all have
-    ended, the last one is returned.
+    A lineage has ended if an upgrade has set it aside, or if another was created after its last write. A rehearsal
+    and a lineage that has split off replace no other. If all have ended, the last one is returned.
     """
     return [
         lineage
@@ -488,18 +499,9 @@ def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
         and not any(
             other is not lineage and other.restored_at and other.restored_at >= (lineage.last_write or _NEVER)
             for other in lineages
+            if not (other.rehearsal or other.split)
         )
     ] or lineages[-1:]
-
-
-def likely_production(lineages: Sequence[Lineage]) -> Lineage | None:
-    """Return the oldest lineage (the backups and WAL of one cluster) if it also has the latest commit, else None.
-
-    Such a lineage has outlived the clusters restored from it.
-    """
-    oldest, *others = sorted(lineages, key=lambda lineage: lineage.restored_at or _NEVER)
-    is_last = oldest.commit and all((other.commit or other.last_write or _NEVER) < oldest.commit for other in others)
-    return oldest if is_last else None
 
 
 def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tuple[int, int], Segment]:

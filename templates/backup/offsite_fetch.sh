@@ -2,13 +2,14 @@
 
 prepare_command() {
     start_keepalive
+    list_attempts=3
     state=$(mktemp -d /tmp/haop.XXXXXX)
     trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$state"' EXIT
 }
 
 refuse_unreadable() {
     reason=$(rclone_error "$state/errors")
-    if grep -qE 'not an encrypted file|too short to be encrypted|failed to authenticate decrypted|truncated block header' "$state/errors"; then
+    if has_met_damage "$state/errors"; then
         refuse "objects of the offsite store were overwritten or damaged ($reason). $(earlier_versions_hint)"
     fi
     case $reason in
@@ -29,7 +30,7 @@ earlier_versions_hint() {
 
 require_empty_store() {  # after a listing without any object: the password or the bucket's name may be wrong instead
     status=0
-    rclone lsf --files-only --max-depth 2 "store:$HAOP_STORE/" </dev/null >"$state/raw" 2>"$state/errors" || status=$?
+    rclone lsf --files-only --max-depth 2 --exclude '/haop-probe-*' "store:$HAOP_STORE/" </dev/null >"$state/raw" 2>"$state/errors" || status=$?
     if [ "$status" -eq 3 ]; then
         if [ -z "${HAOP_SFTP:-}" ]; then refuse "the bucket ${HAOP_STORE%%/*} does not exist: check its name, the endpoint and the region"; fi
     elif [ "$status" -ne 0 ]; then
@@ -42,38 +43,80 @@ require_empty_store() {  # after a listing without any object: the password or t
 }
 
 # Writes $state/objects, a line for each file: its name, the object that has it, its size, and when it was stored (UTC). The
-# object is the current one; if that was deleted, the newest version, whose name has its time.
+# object is the highest revision; if all were deleted, the newest version, whose name has its time. For a partial segment it is a
+# batch of the journal, whose pieces are listed in $state/pieces.
 find_objects() {
-    set -- --files-only --recursive --use-server-modtime --format pst --separator ' ' closed:
     export RCLONE_CONFIG_STORE_VERSIONS=true
-    if [ "${HAOP_SFTP:-}${store_time:-}" ] || ! TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
+    if [ "${HAOP_SFTP:-}${store_time:-}" ] || ! list_everything >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
         unset RCLONE_CONFIG_STORE_VERSIONS
-        TZ=UTC list_store "$@" >"$state/all" 2>"$state/errors" || refuse_unreadable
+        list_everything >"$state/all" 2>"$state/errors" || refuse_unreadable
     fi
-    grep -aE '^[A-Za-z0-9][A-Za-z0-9._/-]* -?[0-9]+ ' "$state/all" >"$state/decrypted" || require_empty_store
+    grep -aE '^[A-Za-z0-9][A-Za-z0-9._/~-]* -?[0-9]+ ' "$state/all" >"$state/decrypted" || require_empty_store
+    choose_objects <"$state/decrypted" | sort | with_partial_segments | sort >"$state/objects"
+}
+
+list_everything() {  # the journals first: a cluster that still runs uploads a segment before the pieces of the next one
+    list_lines >"$state/lines" || return 1
+    while read -r name; do
+        use_line "$name"
+        list_newest_batch "$here" >"$state/journal" || return 1
+        sed "s|^|${here#closed:}journal/|" "$state/journal"
+    done <"$state/lines"
+    list_objects --recursive --exclude 'journal/**' closed:
+}
+
+choose_objects() {
     awk '
-        $1 ~ /[.][.]|[.]part$|^probe-/ { next }
+        $1 ~ /[.][.]|[.]part$/ { next }
         {
             name = $1
-            rank = sub(/-v[0-9]+-[0-9]+-[0-9]+-[0-9]+-[0-9]+/, "", name) ? $1 : "~"
-            if (rank > best[name]) { best[name] = rank; found[name] = $1 " " $2 " " $3 "T" $4 }
+            rank = (sub(/-v[0-9]+-[0-9]+-[0-9]+-[0-9]+-[0-9]+/, "", name) ? $3 $4 : "~") name " " $1
+            is_revision = sub(/~[0-9]+$/, "", name)
+            if (rank <= best[name]) next
+            best[name] = rank
+            if (is_revision && $2 == 0 && name ~ /(wal|backups)\//) delete found[name]; else found[name] = $1 " " $2 " " $3 "T" $4
         }
         END {
             # WAL that was deleted because it was abandoned is in abandoned/, and may be longer there.
             for (name in found) { key = name; if (sub(/abandoned\/[0-9T]*Z\//, "wal/", key)) { sub(/[.].*/, "", key); aside[key] = 1 } }
-            for (name in found) { key = name; sub(/[.].*/, "", key); if (best[name] == "~" || !(key in aside)) print name, found[name] }
-        }' "$state/decrypted" | sort >"$state/objects"
+            for (name in found) { key = name; sub(/[.].*/, "", key); if (best[name] ~ /^~/ || !(key in aside)) print name, found[name] }
+        }'
+}
+
+with_partial_segments() {  # replaces the entries of each journal by the segment of its last pieces
+    awk -v list="$state/pieces" '
+        BEGIN { printf "" >list }
+        !(at = index($1, "journal/")) { found[$1] = $0; stored[$1] = $4; next }
+        split(substr($1, at), field, "-") == 6 {
+            batch = substr($1, 1, at + 18); name = substr($1, 1, at - 1) "wal/" field[5] ".partial.gz"
+            if (field[6] == "0.gz" || name != segment[batch]) { pieces[batch] = ""; bytes[batch] = 0 }
+            segment[batch] = name; pieces[batch] = pieces[batch] $0 "\n"; bytes[batch] += $3; latest[batch] = $4
+        }
+        END {
+            for (batch in segment) {
+                name = segment[batch]
+                if (latest[batch] >= stored[name]) found[name] = name " " batch " " bytes[batch] " " latest[batch]
+                printf "%s", pieces[batch] >list
+            }
+            for (name in found) print found[name]
+        }'
 }
 
 # Copies the lines of $state/objects on its input. With a second argument, a missing object is no error, and creates that file.
 download() {  # a folder, in which the files get their names
-    cat >"$state/wanted"
-    cut -d ' ' -f 2 "$state/wanted" >"$state/sources"
+    awk -v list="$state/pieces" '
+        $2 ~ /\/$/ { while ((getline piece <list) > 0) if (index(piece, $2) == 1) print piece; close(list) }
+        { print }' >"$state/wanted"
+    awk '$2 !~ /\/$/ { print $2 }' "$state/wanted" >"$state/sources"
     mkdir -p "$1"
     if [ ! -s "$state/sources" ]; then return; fi
     rclone copy closed: "$1" --files-from-raw "$state/sources" </dev/null 2>"$state/errors" || refuse_unreadable
     while read -r name object _; do
-        if [ ! -f "$1/$object" ]; then
+        if [ -d "$1/$object" ]; then
+            join_pieces "$1/$object" "$1/$name" || refuse "the pieces of $name cannot be joined"
+            rm -r "${1:?}/${object%/*/}"
+            continue
+        elif [ ! -f "$1/$object" ]; then
             case $name in *.partial.gz) continue ;; esac  # see fetch
             if [ "${2:-}" ]; then : >"$2"; continue; fi
             refuse "the offsite store lists $object, and does not give it"
@@ -83,25 +126,44 @@ download() {  # a folder, in which the files get their names
     done <"$state/wanted"
 }
 
-small='(^|/)(writer|points|undone|drilled|tried|unsound|suspect|segment_size|version|ended|README[.]txt)$|[.](info|keep|left|history[.]gz)$'
+download_unless_damaged() {  # as download; creates $state/damaged instead of refusing objects that were overwritten
+    rm -f "$state/damaged"
+    if (download "$@") 2>"$state/refusal"; then return; fi
+    if has_met_damage "$state/errors"; then mv "$state/refusal" "$state/damaged"; return; fi
+    cat "$state/refusal" >&2
+    exit 78
+}
+
+small="(^|/)(writer|$metadata)\$|[.](info|keep|left|history[.]gz)\$"
 
 objects_of_line() {  # a line's name: prints its entries of $state/objects. Sets prefix
     if [ "$1" = original ]; then prefix=; else prefix=lines/$1/; fi
     awk -v prefix="$prefix" 'prefix ? index($1, prefix) == 1 : $1 !~ /^lines\//' "$state/objects"
 }
 
-download_small() {  # the second argument of download
-    rm -rf "$state/small"
-    find_objects
-    awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/objects" | download "$state/small" "${1:-}"
+list() {  # prints each line in the format of `backup.sh state`, after: line NAME BORN ALIVE, and words that describe it
+    describe_lines "$state/pruned" >"$state/described"
+    if [ -f "$state/pruned" ]; then describe_lines '' >"$state/described"; fi  # the service has deleted a file since it was listed
+    # A cluster that was restored from earlier versions begins a newer line, which has to be readable beside the damaged ones.
+    if [ -f "$state/damaged" ]; then
+        cat "$state/damaged" >&2
+        exit 78
+    fi
+    cat "$state/described"
 }
 
-list() {  # prints each line in the format of `backup.sh state`
-    download_small "$state/pruned"
-    if [ -f "$state/pruned" ]; then download_small; fi  # the service has deleted a file since it was listed
+describe_lines() {  # the second argument of download
+    rm -rf "$state/small"
+    find_objects
     for each in original $(sed -n 's|^lines/\([^/]*\)/.*|\1|p' "$state/objects" | uniq); do
         objects_of_line "$each" >"$state/line"
-        echo "line $each $(sanitised_line 2>/dev/null <"$state/small/${prefix}writer" | cut -d ' ' -f 2,3)"
+        awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/line" | download_unless_damaged "$state/small" "$1"
+        read -r _ born alive _ origin <<WRITER
+$(sanitised_line 2>/dev/null <"$state/small/${prefix}writer" || true)
+WRITER
+        entry=$(sed -nE "s|^${prefix}journal/[0-9]+/[0-9]+-([0-9]+)-[0-9a-f]+-([a-z]+).*|\\1 \\2|p" "$state/decrypted" | tail -n 1)
+        if [ -f "$state/damaged" ]; then origin="$origin damaged"; fi
+        echo "line $each ${born:--} ${entry:-${alive:--}} $origin"
         print_catalogue "$state/small${prefix:+/${prefix%/}}"
         awk -v prefix="$prefix" '{ print "file", substr($1, length(prefix) + 1), $3, $4 }' "$state/line"
     done
@@ -112,10 +174,11 @@ fetch() {  # line, the name of a segment, IDs
     each=$1 from=$2
     shift 2
     start_fetch
-    for _ in 1 2; do  # a cluster that still runs may have replaced a partial segment by the whole one meanwhile
+    for _ in 1 2; do  # before format 10, a cluster that still runs may have replaced a partial segment by the whole one meanwhile
         find_objects
-        { missing_objects first " $* "; grep -E "^(lines/$each/)?system_identifier " "$state/objects" || true; } >"$state/missing"
-        fetch_missing
+        { missing_objects first " $* "; grep "^${prefix}system_identifier " "$state/objects" || true; } >"$state/missing"
+        fetch_missing identifier
+        if grep -q "^${prefix}journal/" "$state/decrypted"; then break; fi
     done
 }
 
@@ -138,17 +201,18 @@ missing_objects() {  # first or rest, IDs with spaces: the lines of $state/objec
         count < 2 || part[1] == "configuration" || (sub(/[.]partial[.]gz$/, "", whole) && (whole ".gz" in stored || whole ".zst" in stored)) { next }
         part[1] == "backups" { first = index(ids, " " substr(part[2], 1, 16) " ") }
         part[1] != "backups" { first = substr(name, 9, 16) "" >= substr(from, 9) || substr(name, 1, 8) "" > substr(from, 1, 8) }
-        wanted == "first" ? first : !first && ($1 == $2 || $4 > since) { print path, $0 }
+        wanted == "first" ? first : !first && ($2 !~ /-v[0-9]/ || $4 > since) { print path, $0 }
     ' "$state/line" "$state/line" | while read -r path rest; do if ! is_in_repository "$path"; then echo "$rest"; fi; done
 }
 
-fetch_missing() {
+fetch_missing() {  # with "identifier": also that of the top of the store
     needed=$(awk '{ sum += $3 } END { printf "%.0f", sum / 1024 }' "$state/missing")
     free=$(df -Pk "$repository" | awk 'NR == 2 { print $4 }')
     if [ "$needed" -gt "$free" ]; then refuse "that needs $((needed / 1024)) MiB in $repository, and its disk has $((free / 1024)) MiB"; fi
     rm -rf "$repository/.fetch"
     download "$repository/.fetch" <"$state/missing"
     # The top of the store has the identifier of the first cluster. A line has its own since format 6.
+    if [ "$prefix" ] && [ "${1:-}" ]; then grep '^system_identifier ' "$state/objects" | download_unless_damaged "$repository/.fetch"; fi
     if [ "$prefix" ] && [ -f "$repository/.fetch/system_identifier" ]; then
         mkdir -p "$repository/.fetch/$prefix"
         if [ -f "$repository/.fetch/${prefix}system_identifier" ]; then name=relatives; else name=system_identifier; fi
@@ -199,5 +263,5 @@ discard() {
         refuse "$repository has backups or WAL: to restore from the offsite store, name an empty folder"
     fi
     cd "$repository"
-    rm -rf backups wal abandoned points undone drilled tried unsound suspect damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
+    rm -rf backups wal abandoned points undone drilled tried unsound suspect periodic damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
 }

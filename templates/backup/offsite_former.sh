@@ -10,7 +10,7 @@ copy_former() {  # uploads what the store lacks of each, once; and deletes the p
         if [ -L "$former" ] || [ ! -f "$former/system_identifier" ] || [ -f "$former/offsite.finished" ]; then continue; fi
         (finish_line "$former") || return 1
     done
-    if ! prune_former; then log_line WARNING 'the backups from before an upgrade stay in the store: may the key delete?'; fi
+    prune_former
 }
 
 finish_line() {  # the folder of a former history; changes the variables of its shell
@@ -20,15 +20,15 @@ finish_line() {  # the folder of a former history; changes the variables of its 
     log_line LOG "the line $line has all backups and WAL of the former history ${1##*/}"
 }
 
-prune_former() {  # every six hours; as in prune_store, no file younger than HAOP_KEEP
-    if [ -z "$HAOP_KEEP" ] || [ ! -f "$repository/offsite.expired" ] || is_recent "$state/expired" 360; then return; fi
+prune_former() {
+    if [ ! -f "$repository/offsite.expired" ] || ! is_time_to_prune former; then return; fi
     tr -cd '0-9A-Za-z\n-' <"$repository/offsite.expired" | grep -vxF -e "$line" -e '' >"$state/expired" || true
     while read -r name; do
         (
             use_line "$name"
             # The repository is untrusted, so the store must confirm that the line has ended.
-            if rclone cat "${here}ended" 2>/dev/null | grep -q '^[0-9]'; then
-                rclone delete "$here" --use-server-modtime --min-age "${HAOP_KEEP}s" --include '/{backups,wal,abandoned}/**'
+            if list_store --files-only "$here" | grep -qE '^ended(~|$)'; then
+                delete_objects "$here" "$HAOP_KEEP" --include '/{backups,wal,abandoned,journal}/**'
             fi
         ) </dev/null || return 1
     done <"$state/expired"

@@ -1,27 +1,29 @@
-# --- Each folder of the store has one writer. Its file "writer" is LINE BORN ALIVE TOKEN, with times in seconds since 1970. The
-# token changes before each upload, and the repository records it in offsite.line: LINE BORN TOKEN NEXT. A cluster that finds
-# another token there, or that was restored, starts a new line.
+# --- Each line of the store has one writer. Each entry of the line's journal has a new token, which the repository records in
+# offsite.line: LINE BORN TOKEN NEXT. A cluster that finds another token in the last entry, or that was restored, starts a new line.
+#
+# The object "writer" is LINE BORN ALIVE TOKEN ORIGIN, of the line's start; before format 10 it was rewritten in place of a
+# journal. ORIGIN is "split" if the cluster has left a line to another writer. Times are seconds since 1970.
 
 # Refuses a store with the files of another cluster or of another password: the files could not be distinguished.
 # The file "relatives" names the clusters that upgrades have made of each other; they share a store.
 require_own_store() {  # sets upgraded, if the top of the store is that of a relative
     upgraded=
-    list_store "store:$HAOP_STORE/" >"$state/root" || return 1
+    list_store --exclude '/haop-probe-*' "store:$HAOP_STORE/" >"$state/root" || return 1
     if [ ! -s "$state/root" ]; then
         upload "$repository/system_identifier" closed:system_identifier
         return
     fi
     rclone lsf --files-only closed: >"$state/root" || return 1
     if ! grep -qx system_identifier "$state/root"; then
-        if [ "$(rclone lsf closed:)" ]; then  # system_identifier was deleted, but the password decrypts the other files
+        if rclone lsf closed: | grep -qxE '[A-Za-z0-9._~/-]+'; then  # system_identifier was deleted, but the password decrypts the other files
             upload "$repository/system_identifier" closed:system_identifier
             return
         fi
         echo "ERROR : $HAOP_STORE has other files, or backups with another OFFSITE_PASSWORD: choose another prefix" >&2
         return 1
     fi
-    theirs=$(rclone cat closed:system_identifier) || return 1
-    if [ "$theirs" = "$(cat "$repository/system_identifier")" ]; then return; fi
+    theirs=$(read_object closed:system_identifier) || return 1
+    if [ "$theirs" = damaged ] || [ "$theirs" = "$(cat "$repository/system_identifier")" ]; then return; fi
     upgraded=yes
     if ! grep -qsxF -e "$theirs" "$repository/relatives"; then
         echo "ERROR : $HAOP_STORE has the backups of another cluster: choose another prefix" >&2
@@ -38,12 +40,12 @@ use_line() {  # its name
 
 random() { od -An -tx1 -N 4 /dev/urandom | tr -d ' '; }
 
-stored_token() {  # of the line; nothing if it has no writer yet
-    list_store --files-only "$here" >"$state/top" || return 1
-    if grep -qx writer "$state/top"; then
-        rclone cat "${here}writer" </dev/null >"$state/writer" || return 1
-        sanitised_line <"$state/writer" | cut -d ' ' -f 4
-    fi
+read_token() {  # sets found, the line's last token, if it has a journal; also batch and entries
+    if [ "${entries:-0}" -lt 3 ]; then batch=; fi  # two writers may have begun a batch each
+    found=$(last_entry "$here" "$batch") || return 1
+    read -r batch entries _ found <<ENTRY
+$found
+ENTRY
 }
 
 is_taken() {  # whether the line, with the token that was found there, is another cluster's
@@ -57,28 +59,38 @@ choose_line() {  # sets line, here, born and token
 $(sanitised_line 2>/dev/null <"$repository/offsite.line" || true)
 LINE
     use_line "${line:-original}"
-    born=${born:-0}
-    found=$(stored_token) || return 1
-    if is_taken || { [ "$upgraded" ] && [ "$line" = original ]; }; then
-        # A former history that is copied late must not look newer than the present one.
-        born=$(grep -soE '^[0-9]{1,10}' "$repository/ended" | head -n 1) found=
-        born=${born:-$(date +%s)}
-        use_line "$(date -u -d "@$born" +%Y%m%dT%H%M%SZ)-$(random | cut -c -4)"
-        log_line LOG "this cluster copies to a line of its own: $line"
-    fi
+    born=${born:-0} entries=0 writer='' origin=begun
+    rm -f "$state"/listed.*
+    refresh_listing . && read_token || return 1
+    if is_stored . writer; then writer=$(read_object "${here}writer") || return 1; fi
+    if [ -z "$found" ]; then found=$(echo "$writer" | sanitised_line | cut -d ' ' -f 4); fi
+    if is_taken || [ "$writer" = damaged ] || { [ "$upgraded" ] && [ "$line" = original ]; }; then begin_line || return 1; fi
     token=${found:--}
-    rotate_token && rm -f "$repository/offsite.restored" && copy_metadata
+    if ! is_stored . writer; then
+        token=${found:-$(random)}
+        echo "$line $born $(date +%s) $token $origin" >"$state/writer"
+        # A lost answer must not make the top of the store look taken. A new line is recorded only once its origin is stored.
+        if [ "$line" = original ]; then write_status line "$line $born $token $token" || return 1; fi
+        store_file "$state/writer" . writer && write_status line "$line $born $token $token" || return 1
+    fi
+    rm -f "$repository/offsite.restored"
+    write_entry || return 1
+    if ! is_stored . system_identifier; then store_file "$repository/system_identifier" . system_identifier || return 1; fi
+    copy_metadata && find_first_needed
 }
 
-rotate_token() {
-    next=$(random)
-    write_status line "$line $born $token $next" || return 1
-    echo "$line $born $(date +%s) $next" >"$state/writer"
-    upload "$state/writer" "${here}writer" && token=$next
+begin_line() {
+    if grep -qsx split "$repository/offsite.restored" || { [ ! -f "$repository/offsite.restored" ] && [ "$token" ] && is_taken; }; then origin='split'; fi
+    # A former history that is copied late must not look newer than the present one.
+    born=$(grep -soE '^[0-9]{1,10}' "$repository/ended" | head -n 1) found='' batch=''
+    born=${born:-$(date +%s)}
+    use_line "$(date -u -d "@$born" +%Y%m%dT%H%M%SZ)-$(random | cut -c -4)"
+    log_line LOG "this cluster copies to a line of its own: $line"
+    read_listing .
 }
 
 verify_line() {  # before uploads; fails if another cluster has written to the line
-    found=$(stored_token) || return 1
+    read_token || return 1
     if is_taken; then
         : >"$state/lost"
         echo "ERROR : another cluster writes to the line $line of the store" >&2
@@ -89,12 +101,55 @@ verify_line() {  # before uploads; fails if another cluster has written to the l
         return 1
     fi
     token=$found
-    rotate_token
 }
 
-detect_other_writers() {  # other clusters that have written to the store since this cluster's line started
-    rclone cat closed: --include /writer --include '/lines/*/writer' </dev/null >"$state/writers" || return 1
-    second_writer=$(tr -cd '0-9A-Za-z \n-' <"$state/writers" | awk -v ours=" $line $(former_lines | tr '\n' ' ') " -v born="$born" '
-        !index(ours, " " $1 " ") && $3 > born + 0 { print $3, $1 }' | sort -n | tail -n 1)
-    if [ "$second_writer" ]; then write_status rival "$second_writer"; else rm -f "$repository/offsite.rival"; fi
+# Looks for other clusters that have written to the store since this cluster's line started. Each look is one request, in turn
+# for the names of the lines and for each other line. An idle cluster thereby also notices that its key no longer works.
+watch_other_writers() {
+    if is_recent "$state/announced" 1; then minutes=2; else minutes=5; fi
+    if is_recent "$state/watched" "$minutes"; then return; fi
+    if [ -s "$state/unwatched" ]; then
+        watch_line "$(head -n 1 "$state/unwatched")" && sed -i 1d "$state/unwatched" || return 1
+    else
+        list_lines >"$state/lines" || return 1
+        { echo "$line"; former_lines; } | grep . >"$state/own"
+        grep -vxFf "$state/own" "$state/lines" >"$state/others" || true
+        while read -r other; do
+            if [ -f "$state/batch.$other" ]; then continue; fi
+            # A restore takes a line for ended if it has no entry from after the start of a newer line.
+            if [ -f "$state/watched" ]; then verify_line && write_entry || return 1; fi
+            watch_line "$other" || return 1
+        done <"$state/others"
+        mv "$state/others" "$state/unwatched"
+    fi
+    touch -d "@$((begun - 5))" "$state/watched"
 }
+
+list_lines() {
+    list_store --dirs-only closed:lines >"$state/folders" || return 1
+    echo original
+    sed -nE 's|^([0-9]{8}T[0-9]{6}Z[0-9a-z-]*)/$|\1|p' "$state/folders" | sort -u
+}
+
+watch_line() (  # its name
+    use_line "$1"
+    batch=$(cat "$state/batch.$1" 2>/dev/null) alive=
+    if [ -z "$batch" ]; then
+        (export TZ=UTC && list_store --use-server-modtime --format pt "$here") >"$state/top" || return 1
+        alive=$(sed -n 's/^writer;//p' "$state/top")
+        if [ "$alive" ]; then alive=$(date -u -d "$alive" +%s); fi
+    fi
+    if [ "$batch" ] || grep -q '^journal/' "$state/top"; then
+        last_entry "$here" "$batch" >"$state/last" || return 1
+        read -r batch _ alive _ <"$state/last" || true
+    fi
+    echo "$batch" >"$state/batch.$1"
+    if [ "${alive:-0}" -gt "$born" ] 2>/dev/null; then
+        if [ ! -f "$state/rival.$1" ] && [ "$alive" -gt "$(($(date +%s) - 86400))" ]; then
+            log_line WARNING "another cluster has written to the store, as the line $1"
+        fi
+        echo "$alive $1" >"$state/rival.$1"
+    fi
+    second_writer=$(cat "$state"/rival.* 2>/dev/null | sort -n | tail -n 1)
+    if [ "$second_writer" ]; then write_status rival "$second_writer"; else rm -f "$repository/offsite.rival"; fi
+)

@@ -1,5 +1,7 @@
 # --- The store: rclone's remote "store", and "closed" for its decrypted content.
 
+metadata='README.txt|segment_size|points|undone|drilled|tried|unsound|suspect|periodic|version|ended'  # at the top of each line
+
 connect() {
     if ! type rclone >/dev/null 2>&1; then refuse 'rclone is missing: install its package'; fi
     if [ "${HAOP_SFTP:-}" ]; then connect_sftp; else connect_s3; fi
@@ -17,8 +19,9 @@ connect_s3() {
     export RCLONE_CONFIG_STORE_ACCESS_KEY_ID RCLONE_CONFIG_STORE_SECRET_ACCESS_KEY
     export RCLONE_CONFIG_STORE_TYPE=s3 RCLONE_CONFIG_STORE_PROVIDER="$provider"
     export RCLONE_CONFIG_STORE_ENDPOINT="$HAOP_ENDPOINT" RCLONE_CONFIG_STORE_REGION="$HAOP_REGION"
-    # Always in parts: a bucket with object lock requires a checksum, which rclone sends only for multipart uploads.
-    export RCLONE_CONFIG_STORE_NO_CHECK_BUCKET=true RCLONE_CONFIG_STORE_UPLOAD_CUTOFF=0
+    export RCLONE_CONFIG_STORE_NO_CHECK_BUCKET=true RCLONE_S3_CHUNK_SIZE=32M RCLONE_S3_UPLOAD_CONCURRENCY=2
+    # The store checks each upload's Content-MD5, and decryption checks each download. Not every store's ETag is a checksum.
+    export RCLONE_IGNORE_CHECKSUM=true
 }
 
 connect_sftp() {
@@ -43,16 +46,31 @@ SFTP
 
 list_store() {  # options and a folder of the store, which may not exist yet
     status=0
-    rclone lsf "$@" </dev/null || status=$?
+    rclone lsf --s3-no-head-object --low-level-retries "${list_attempts:-1}" "$@" </dev/null || status=$?
     [ "$status" -eq 0 ] || [ "$status" -eq 3 ]
 }
 
-upload() {  # a file, its path in the store; atomic
+list_objects() {  # as list_store: prints NAME SIZE DATE TIME, in UTC. Enters no folder that a filter excludes
+    (export TZ=UTC && list_store --files-only --disable ListR --use-server-modtime --format pst --separator ' ' "$@")
+}
+
+upload() {  # a file, an unused path in the store; atomic. With S3 it is one request: a retry could write the object twice
     if [ "${HAOP_SFTP:-}" ]; then
         rclone copyto --ignore-times "$1" "$2.part" </dev/null && rclone moveto --ignore-times "$2.part" "$2" </dev/null
     else
-        rclone copyto --ignore-times "$1" "$2" </dev/null
+        rclone copyto --no-check-dest --s3-no-head --s3-no-head-object --low-level-retries 1 "$1" "$2" </dev/null
     fi
+}
+
+has_met_damage() {  # a file with rclone's log: whether an object's name decrypts, but not its content
+    grep -qE 'not an encrypted file|too short to be encrypted|failed to authenticate decrypted|truncated block header' "$1"
+}
+
+read_object() {  # its path: prints its content, or "damaged"
+    if rclone cat "$1" </dev/null 2>"$state/read.errors"; then return; fi
+    if has_met_damage "$state/read.errors"; then echo damaged; return; fi
+    cat "$state/read.errors" >&2
+    return 1
 }
 
 rclone_error() {  # a file with rclone's log: prints the last error

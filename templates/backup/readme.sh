@@ -40,6 +40,26 @@ Then start the server: postgres -D data. Its log says up to which transaction it
 end. "cannot open" there is no error. If it misses a folder, the program that copied R has left out empty ones: create it.
 
 The roles have the passwords that they had then: POSTGRES_PASSWORD and DATABASE_PASSWORD in .env, if these were not changed.
+
+To make such a folder of the offsite store, give rclone a remote "closed" of the type crypt, with the store as its remote and
+OFFSITE_PASSWORD as its password. Set LINE to "closed:", or for a later line of "rclone lsf closed:lines" to "closed:lines/NAME/".
+Then run these commands in an empty folder, which becomes R. NAME~000001 replaces NAME, and journal/ has the newest WAL, in pieces.
+
+    batch=$(rclone lsf "${LINE}journal" | sort | tail -n 1)
+    rclone copy "${LINE}journal/$batch" journal
+    rclone copy "$LINE" . --exclude '/{journal,lines}/**'
+    mkdir -p wal
+    find . -name '*.part' -delete
+    find . -name '*~*' | sort | while read -r f; do mv "$f" "${f%~*}"; done
+    find wal backups -type f -size 0 -delete
+    find backups -maxdepth 1 -name '*.tar.gz' -exec tar -C backups -xzf {} ';'
+    find journal -name '*.gz' | sort | while read -r f; do
+        offset=${f##*-} segment=$(echo "$f" | cut -d - -f 5)
+        if [ "$(find wal -name "$segment.*z*")" ]; then continue; fi
+        truncate -s "${offset%.gz}" "wal/$segment.partial"
+        gzip -dc "$f" >>"wal/$segment.partial"
+        truncate -s "$(cat segment_size)" "wal/$segment.partial"
+    done
 TEXT
     if [ "$image" ]; then
         printf '\nWith Docker, this gives you such a shell; /restored must belong to the user of the files here:\n\n'

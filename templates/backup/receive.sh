@@ -142,7 +142,7 @@ compressible() {
 }
 
 compress() {  # a segment; keeps its modification time, the time of its last record
-    # The offsite copy replaces a partial segment repeatedly, so its name must stay the same.
+    # The offsite store knows a partial segment only as .gz.
     case $1 in *.partial) with='gzip -1' suffix=gz ;; *) with=$packer suffix=$packed ;; esac
     rm -f "$wal/.packing"  # a terminated compressor may still have it open
     # shellcheck disable=SC2086 # a program with options

@@ -143,7 +143,7 @@ restored() {  # a restored cluster takes over this repository; offsite.sh starts
     rm -f "$repository/offsite.copied" "$repository/offsite.backups" "$repository/offsite.rival" "$repository"/offsite.failed-* \
         "$repository/ended" || true
     # If this file cannot be written, offsite.sh cannot write either.
-    touch "$repository/offsite.restored" || true
+    true >"$repository/offsite.restored" || true
     if [ -e "$repository/fetching" ]; then rm "$repository/fetching"; fi
 }
 

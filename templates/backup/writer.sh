@@ -94,7 +94,7 @@ displace_rehearsal() {
     if [ -f "$repository/points" ]; then awk -v foreign="$((0x$foreign))" '$4 < foreign' "$repository/points" | write_file "$repository/points"; fi
     rm -f "$repository/current"
     forget_names "$((0x$foreign))"
-    touch "$repository/offsite.restored" || return 1  # the recorded offsite line belongs to the other cluster
+    echo split | write_file "$repository/offsite.restored" || return 1  # the recorded offsite line belongs to the other cluster
     restore_abandoned "$(timeline_chain "$timeline" "$history" | sed "s|-\$|$written|")" || return 1
     # The history files are deleted last, so that a start after a crash repeats this function.
     find "$wal" "$repository/abandoned" -type f 2>/dev/null | awk -F / -v foreign="$foreign" '

@@ -24,22 +24,42 @@ class Store:
     """The S3 server.
 
     `fault` is an HTTP status to return, `clock_ahead` the clock skew; `denies_delete` refuses DELETE requests.
+    `locked` also refuses overwrites, as Cloudflare R2's lock does, and uploads without a checksum, as Amazon's does.
+    The next `lost_answers` uploads are stored, but answered with an error.
     """
 
     def __init__(self, host: str) -> None:
         self.fault: int | None = None
         self.clock_ahead = timedelta()
         self.denies_delete = False
-        self.requests = 0
+        self.locked = False
+        self.lost_answers = 0
+        self.requests: list[tuple[str, str, int]] = []  # method, URL, bytes sent
+        self.overwrites: list[str] = []  # also the refused ones
+        self._written: set[str] = set()
         self._moto = DomainDispatcherApplication(create_backend_app)
         self._server = make_server(host, 0, self._answer, threaded=True)
         self.url = f"http://{host}:{self._server.server_port}"
 
     def _answer(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
-        self.requests += 1
+        method, path, query = environ["REQUEST_METHOD"], environ["PATH_INFO"], environ["QUERY_STRING"]
+        self.requests.append((method, environ["RAW_URI"], int(environ.get("CONTENT_LENGTH") or 0)))
         refusal = f"{self.fault} InternalError" if self.fault else self._refusal(environ)
-        if self.denies_delete and environ["REQUEST_METHOD"] == "DELETE":
+        writes = path.count("/") > 1 and method == ("POST" if "uploadId" in query else "PUT")
+        if (self.denies_delete or self.locked) and method == "DELETE":
             refusal = "403 AccessDenied"
+        if self.locked and method == "PUT" and "HTTP_CONTENT_MD5" not in environ:
+            refusal = "400 InvalidRequest"
+        if writes and path in self._written:
+            self.overwrites.append(path)
+            refusal = "409 ObjectLockedByBucketPolicy" if self.locked else refusal
+        if writes and not refusal:
+            self._written.add(path)
+            if self.lost_answers:
+                self.lost_answers -= 1
+                self._moto(environ, lambda *_: None)
+                start("500 InternalError", [])
+                return []
         if refusal:
             environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
             start(refusal, [("Content-Type", "application/xml")])
@@ -93,6 +113,7 @@ class Store:
             yield self
         finally:
             self.fault, self.clock_ahead, self.denies_delete = None, timedelta(), False
+            self.locked = False
             self.bucket.object_versions.delete()  # moto keeps objects for the lifetime of the process
             self.bucket.delete()
             self._server.shutdown()

@@ -207,9 +207,10 @@ def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     assert "offsite-second-writer" in {finding.code for finding in status.observe(shop).findings}
 
     lose_all_disks(haop, shop)
-    done = haop(*where, "up", "--from-backup")
+    done = haop(*where, "up", "--from-backup", "--yes")  # a stray write on a returned machine looks the same
     assert (done.code, len(re.findall(r"(?m)^  \S+: .*; last commit at 20", done.err))) == (2, 2), done
-    done = haop(*where, "up", "--from-backup", "--yes")
+    assert "--line original" in done.err
+    done = haop(*where, "up", "--from-backup", "--line", "original", "--yes")
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert rows(again) == {*range(1, 21)}

@@ -8,8 +8,7 @@ import pytest
 SCRIPT = Path(__file__).parents[2] / "templates" / "backup" / "offsite_line.sh"
 STUBS = """
 state=. repository=. line=original token=ours next=pending
-stored_token() { echo "$stored"; }
-rotate_token() { :; }
+read_token() { found=$stored; }
 """
 
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from haop.backup.choice import Scan, Target, choose, find_route, wal_run
 from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
-from haop.backup.repository import Lineage, Repository, active_lineages, likely_production, parse, parse_health
+from haop.backup.repository import Lineage, Repository, active_lineages, parse, parse_health
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.finding import Severity
@@ -224,27 +224,23 @@ def test_a_backup_whose_own_wal_is_incomplete_is_useless():
     assert choose(found, chosen, used, wal_run(found, chosen.history, used.start), Scan(end=used.start)) is None
 
 
-def line(name, restored_at, alive, commit=None):
-    restored_at, alive, commit = (hour and NOW + timedelta(hours=hour) for hour in (restored_at, alive, commit))
-    return Lineage(name=name, repository=Repository(), restored_at=restored_at, last_write=alive, commit=commit)
+def line(name, restored_at, alive, **kind):
+    restored_at, alive = (hour and NOW + timedelta(hours=hour) for hour in (restored_at, alive))
+    return Lineage(name=name, repository=Repository(), restored_at=restored_at, last_write=alive, **kind)
 
 
 @pytest.mark.parametrize(
-    ("found", "alive", "chosen"),
+    ("found", "alive"),
     [
-        ([line("first", None, 5, 5), line("recovery", 6, 9, 9)], ["recovery"], "recovery"),
-        ([line("first", None, 9, 9), line("rehearsal", 6, 7, 7)], ["first", "rehearsal"], "first"),
-        ([line("first", None, 8, 8), line("rehearsal", 6, 9, 9)], ["first", "rehearsal"], None),
-        (
-            [line("first", None, 8, 8), line("rehearsal", 6, 7, 7), line("recovery", 9, 10, 10)],
-            ["recovery"],
-            "recovery",
-        ),
+        ([line("first", None, 5), line("recovery", 6, 9)], ["recovery"]),
+        ([line("returned", None, 9), line("recovery", 6, 7)], ["returned", "recovery"]),
+        ([line("idle", None, 5), line("rehearsal", 6, 9, rehearsal=True)], ["idle", "rehearsal"]),
+        ([line("first", None, 5), line("clone", 6, 9, split=True)], ["first", "clone"]),
+        ([line("first", None, 8), line("rehearsal", 6, 7, rehearsal=True), line("recovery", 9, 10)], ["recovery"]),
     ],
 )
-def test_concurrent_lines_are_ambiguous_unless_the_older_has_the_last_commit(found, alive, chosen):
+def test_a_line_ends_only_when_a_replacement_begins_after_its_last_write(found, alive):
     assert [each.name for each in active_lineages(found)] == alive
-    assert getattr(likely_production(active_lineages(found)), "name", None) == chosen
 
 
 @pytest.mark.parametrize(("hours", "scheduled", "codes"), [(25, True, []), (27, True, ["backup-old"]), (27, False, [])])

@@ -8,11 +8,13 @@ import pytest
 SCRIPT = Path(__file__).parents[2] / "templates" / "backup" / "offsite_fetch.sh"
 STUBS = """
 set -eu
-state=$PWD/state
+state=$PWD/state metadata=points
+list_lines() { :; }
+has_met_damage() { false; }
 refuse() { echo "$1" >&2; exit 78; }
 sanitised_line() { cat; }
 print_catalogue() { ls "$1/backups"; }
-list_store() { for file in $(cd store && echo backups/*); do echo "$file 0 2026-01-01 00:00:00"; done; }
+list_objects() { for file in $(cd store && echo backups/*); do echo "$file 0 2026-01-01 00:00:00"; done; }
 rclone() { cp -r store/. "$3"; rm "$3/backups/old.info" 2>/dev/null || true; $prune; }
 """
 

@@ -107,22 +107,21 @@ def _confirm(warning: str, *, yes: bool) -> bool:
 
 
 def _ask_lineage(lineages: "Sequence[Lineage]", *, yes: bool) -> "Lineage":
-    """Ask which lineage of backups to restore. --yes chooses only one that began first and ended last."""
-    from haop.backup.repository import likely_production
+    """Ask which lineage of backups to restore; refuse with --yes.
 
+    There is no default: the last commit may be production's, or a stray write on a machine that has returned.
+    """
     terminal = Terminal()
     terminal.caution(f"{len(lineages)} clusters have written to these backups:")
     for lineage in lineages:
         terminal.remark(f"  {lineage}")
-    by_name, likely = {lineage.name: lineage for lineage in lineages}, likely_production(lineages)
-    if yes and likely:
-        terminal.remark(f"restoring {likely.name}: it was there first, and has the last commit")
-        return likely
-    if not terminal.can_answer:
+    terminal.remark("choose the one that the application used: the latest commit may be a stray write on another")
+    by_name = {lineage.name: lineage for lineage in lineages}
+    if yes or not terminal.can_answer:
         raise Refused(
             "which line is to be restored?", hint=f"repeat the command with --line {' or --line '.join(by_name)}"
         )
-    typed = prompt("Restore which line", default=likely.name if likely else None)
+    typed = prompt("Restore which line", default=None)
     if typed not in by_name:
         raise Refused(f"there is no line {typed!r}; nothing was changed", hint=f"lines: {', '.join(by_name)}")
     return by_name[typed]

@@ -22,7 +22,13 @@ def offsite(lineages: Sequence[Lineage]) -> Result:
     """Return the text and JSON that list the backups of each lineage in the offsite store."""
     text = [part for lineage in lineages for part in _lineage_text(lineage, offsite=True)]
     documents = [
-        {"line": each.name, "born": each.restored_at and each.restored_at.isoformat(), **_document(each.repository)}
+        {
+            "line": each.name,
+            "born": each.restored_at and each.restored_at.isoformat(),
+            "rehearsal": each.rehearsal,
+            "damaged": each.damaged,
+            **_document(each.repository),
+        }
         for each in lineages
     ]
     empty = "the offsite store has no backups"

@@ -1,0 +1,101 @@
+# --- Base backups, and the small files at the top of the repository.
+
+copy_backups() {  # the newest backup goes first, with its parents: until it has arrived, nothing may be restorable
+    refresh_listing backups && refresh_listing wal || return 1
+    newest=$(newest_usable_backup)
+    for id in $(parents_of "$newest"); do copy_backup parent || return 1; done
+    for id in $newest; do copy_backup || return 1; done
+    copy_old_wal && copy_abandoned_wal || return 1
+    for id in $(local_backups); do copy_backup || return 1; done
+    prune_store && write_status backups "$(newest_stored_backup)"
+}
+
+local_backups() {  # the newest first
+    find "$repository/backups" -maxdepth 1 -name '*.info' | sed -nE 's|.*/([0-9]{8}T[0-9]{6}Z)[.]info$|\1|p' | sort -r
+}
+
+newest_usable_backup() {
+    for id in $(local_backups); do
+        if [ ! -e "$repository/backups/$id.left" ] && [ ! -e "$repository/backups/$id.unusable" ]; then echo "$id"; return; fi
+    done
+}
+
+newest_stored_backup() { stored_files backups | sed -n 's/[.]info$//p' | sort | tail -n 1; }
+
+read_info() {  # an ID: sets parent, timeline, start, end, kib and ended; fails if the .info is missing or damaged
+    read -r _ parent timeline start end kib ended _ <<INFO
+$(grep -sE '^[0-9TZ]+ [0-9TZ-]+ [0-9]+( [0-9A-F]{1,8}/[0-9A-F]{1,8}){2} [0-9]+ [0-9.]+( |$)' "$repository/backups/$1.info" | head -n 1)
+INFO
+    [ "$ended" ]
+}
+
+parents_of() {  # an ID: prints the oldest first
+    parent=$1 parents=
+    while read_info "$parent" && [ "$parent" != - ] && [ "${parents#*"$parent"}" = "$parents" ]; do parents="$parent $parents"; done
+    echo "$parents"
+}
+
+# Without its WAL until the end, a backup cannot be restored. That WAL may be in a partial segment that was read after the backup.
+has_wal() {  # timeline, LSN, seconds since 1970
+    last=$(segment_of "$1" "$2")
+    stored_files wal | grep -q "^${last}[.]" ||
+        awk -v last="$last" -v ended="${3%.*}" '$1 "" == last "" && $2 > ended + 0 { found = 1 } END { exit !found }' "$state/copied" 2>/dev/null
+}
+
+copy_backup() {  # with "parent": the backup is needed for a later one, also without its own WAL
+    folder=$repository/backups/$id
+    if [ ! -d "$folder" ] || [ -f "$state/lost" ]; then return; fi
+    if grep -qs ' ends at ' "$folder.unusable"; then  # its WAL was lost; other damage affects only the local copy
+        stored_files backups | grep -xF "$id.info" | withdraw backups
+        return
+    fi
+    for mark in keep left; do
+        if [ -f "$folder.$mark" ] && ! is_stored backups "$id.$mark"; then
+            echo "$mark" >"$state/mark"
+            store_file "$state/mark" backups "$id.$mark" || return 1
+        fi
+    done
+    if [ -f "$folder.unusable" ] || grep -q "^${id}[.]info" "$state/stored.backups" || ! read_info "$id"; then return; fi
+    if [ ! -f "$state/uploaded.$id" ]; then
+        log_line LOG "copy backup $id"
+        if [ -f "$folder/PG_VERSION" ]; then upload_plain; else upload_folder "$folder" "${here}backups/$id" --max-depth 1; fi || return 1
+        : >"$state/uploaded.$id"
+    fi
+    if [ -z "${1:-}" ] && [ ! -f "$folder.left" ] && ! has_wal "$timeline" "$end" "$ended"; then
+        touch "$state/awaits_wal"
+        return
+    fi
+    store_file "$folder.info" backups "$id.info" || return 1
+    rm "$state/uploaded.$id"
+    log_line LOG "copied backup $id"
+}
+
+upload_plain() {  # an archive of an earlier attempt may be incomplete
+    object=$(unused_name backups "$id.tar.gz")
+    rm -f "$state/whole"
+    outdate_listing backups
+    # At most 10,000 parts. Only an upload in parts has the checksum that object lock requires, if its source is a pipe.
+    { tar -C "$repository/backups" -cz "$id" && touch "$state/whole"; } |
+        rclone rcat --s3-upload-cutoff 0 --s3-chunk-size "$(awk -v kib="$kib" 'BEGIN { print int(kib / 1024 / 9000) + 32 }')M" "${here}backups/$object" || return 1
+    if [ ! -f "$state/whole" ]; then
+        echo "ERROR : backup $id cannot be read" >&2
+        return 1
+    fi
+}
+
+copy_metadata() {  # $state/metadata has the stored objects, to compare with
+    refresh_listing . || return 1
+    newest_revisions . | awk -v names="^($metadata)\$" '$1 ~ names { print $1, $2 }' >"$state/metadata.stored"
+    if [ ! -d "$state/metadata" ]; then
+        mkdir "$state/metadata"
+        # An object that cannot be read gets a revision.
+        cut -d ' ' -f 2 "$state/metadata.stored" | rclone copy "$here" "$state/metadata" --max-depth 1 --files-from-raw - 2>/dev/null || true
+    fi
+    for name in $(echo "$metadata" | tr '|' ' '); do
+        if [ ! -f "$repository/$name" ] || [ -L "$repository/$name" ]; then continue; fi
+        stored=$(sed -n "s/^$name //p" "$state/metadata.stored")
+        if [ "$stored" ] && cmp -s "$repository/$name" "$state/metadata/$stored"; then continue; fi
+        cp "$repository/$name" "$state/metadata.new" && store_file "$state/metadata.new" . "$name" || return 1
+        mv "$state/metadata.new" "$state/metadata/$object"
+    done
+}

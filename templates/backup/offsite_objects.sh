@@ -1,0 +1,59 @@
+# --- No object is written twice. A file that has changed is stored as a revision, NAME~000001, and the highest one counts.
+# An empty revision withdraws a WAL file, or a mark of a backup.
+#
+# $state/stored.FOLDER lists the objects of a folder of the line ("wal", "backups", or "." for its top), as NAME SIZE.
+
+with_listing() {  # a command that changes the list of the folder in its first argument; two loops share that of wal/
+    until mkdir "$state/lock.$2" 2>/dev/null; do sleep 0.1; done
+    locked_status=0
+    "$@" || locked_status=$?
+    rmdir "$state/lock.$2"
+    return "$locked_status"
+}
+
+refresh_listing() {  # a folder: lists it every six hours, and after an upload whose result is unknown
+    is_recent "$state/listed.$1" 360 || with_listing read_listing "$1"
+}
+
+read_listing() {
+    list_store --files-only --exclude '*.part' --format ps --separator ' ' "$here${1#.}" >"$state/listing.$1" &&
+        mv "$state/listing.$1" "$state/stored.$1" && touch "$state/listed.$1"
+}
+
+add_to_listing() { echo "$2 $3" >>"$state/stored.$1"; }  # a folder, an object, its size
+outdate_listing() { rm -f "$state/listed.$1"; }
+
+newest_revisions() {  # a folder: prints the name of each file, the object that has it, and its size
+    sort "$state/stored.$1" | awk '{ name = $1; sub(/~.*/, "", name); found[name] = $0 } END { for (name in found) print name, found[name] }'
+}
+
+stored_files() { newest_revisions "$1" | awk '$3 > 0 || $1 == $2 { print $1 }'; }  # a folder; without the withdrawn files
+is_stored() { stored_files "$1" | grep -qxF "$2"; }  # a folder, a name
+
+unused_name() {  # a folder, a name: prints the name, or its next revision
+    awk -F '[~ ]' -v name="$2" '
+        $1 == name { revision = NF > 2 ? $2 + 1 : 1; if (revision > highest) highest = revision }
+        END { if (highest) printf "%s~%06d\n", name, highest; else print name }' "$state/stored.$1"
+}
+
+store_file() {  # a file, a folder of the line, a name. Sets object
+    object=$(unused_name "$2" "$3") || return 1
+    object_path=$2/$object
+    if ! upload "$1" "$here${object_path#./}"; then
+        with_listing outdate_listing "$2"
+        return 1
+    fi
+    with_listing add_to_listing "$2" "$object" "$(stat -c %s "$1")"
+}
+
+withdraw() {  # a folder; reads the names of stored files
+    if [ ! -f "$state/empty" ]; then : >"$state/empty"; fi
+    while read -r withdrawn; do store_file "$state/empty" "$1" "$withdrawn" || return 1; done
+}
+
+# Uploads the files of a folder that the store lacks, or that a killed upload by SFTP has left incomplete.
+upload_folder() {  # a folder, its path in the store, options
+    # A repeated request may write an object twice. But without retries of its parts, a large file might never arrive.
+    if [ "$(find "$1" -type f -size +204800k | head -n 1)" ]; then attempts=3; else attempts=1; fi
+    rclone copy "$@" --size-only --use-server-modtime --s3-no-head --transfers 1 --low-level-retries "$attempts" </dev/null
+}
