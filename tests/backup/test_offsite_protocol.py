@@ -1,0 +1,295 @@
+"""The offsite script with rclone and an S3 mock, one pass at a time, on a repository of made-up files."""
+
+import gzip
+import os
+import re
+import shutil
+import struct
+import subprocess
+import time
+from contextlib import ExitStack
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.backup.repository import active_lineages, parse_lineages
+from haop.project import rendering
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.conftest import REQUIRED
+
+SIZE = 2**20
+HEADER = struct.pack("=H30xI", 0xD116, SIZE)  # of a segment's first page
+FIRST, SECOND = "20260101T000000Z", "20260102T000000Z"
+STEPS = """
+mkdir "$state"; connect; said= failing=0
+while read -r step <&3; do begun=$(date +%s); if eval "$step" >>log 2>&1 </dev/null; then echo ok; else echo; fi; done 3<&0
+"""
+
+
+def segment(number, timeline=1):
+    return f"{timeline:08X}{number:016X}"
+
+
+def wal(length):
+    return HEADER + os.urandom(length).replace(b"\0", b"x")
+
+
+class Machine:
+    """A repository with one backup, and a shell that has the functions of its offsite service."""
+
+    def __init__(self, folder, store, stack, **variables):
+        self.folder, self.home, self._stack = folder, folder / "repository", stack
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "HAOP_REPOSITORY": str(self.home),
+            "HAOP_SECRETS": str(folder / "secrets"),
+            "HAOP_STORE": f"{BUCKET}/shop",
+            "HAOP_ENDPOINT": store.url,
+            "HAOP_REGION": "",
+            "HAOP_LIMIT": "0",
+            "HAOP_KEEP": "1",
+            **variables,
+        }
+        for name, text in (("key_id", KEY_ID), ("key", KEY), ("password", "secret")):
+            self.put(f"../secrets/{name}", text)
+        script = rendering.offsite_script(in_container=False)
+        self.put("../offsite.sh", script)
+        self.put("../steps.sh", script.partition("# --- The commands.")[0] + STEPS)
+        self.put("system_identifier", "7\n")
+        self.put("segment_size", f"{SIZE}\n")
+        self.back_up(FIRST, 1)
+
+    def put(self, name, content):
+        (path := (self.home / name).resolve()).parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content.encode() if isinstance(content, str) else content.ljust(SIZE, b"\0"))
+
+    def back_up(self, name, number):
+        self.put(f"wal/{segment(number)}", wal(100))
+        for file in ("base.tar.gz", "backup_manifest", "checksums"):
+            self.put(f"backups/{name}/{file}", "data")
+        self.put(f"backups/{name}.info", f"{name} - 1 0/{number}00028 0/{number}00060 1 1767225600.5\n")
+
+    def start(self, steps="copy_changes && copy_backups"):
+        shutil.rmtree(self.folder / "state", ignore_errors=True)
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
+        shell = subprocess.Popen(("sh", "steps.sh"), cwd=self.folder, env=self.environment, **pipes)
+        self._shell = self._stack.enter_context(shell)
+        self.run(f"choose_line && {steps}")
+        return self
+
+    def run(self, step):
+        self._shell.stdin.write(f"{step}\n")
+        assert self._shell.stdout.readline() == "ok\n", self.log
+
+    @property
+    def log(self):
+        return (self.folder / "log").read_text()
+
+    def read(self, *arguments, code=0, **variables):
+        shutil.rmtree(fetched := self.folder / "fetched", ignore_errors=True)
+        fetched.mkdir()
+        environment = {**self.environment, "HAOP_REPOSITORY": str(fetched), **variables}
+        argv = ("sh", self.folder / "offsite.sh", *arguments)
+        done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == code, done.stderr
+        return done.stderr if code else done.stdout
+
+    def lines(self):
+        return parse_lineages(self.read("list").splitlines())
+
+    def assert_wal_is_stored(self, *before, line="original"):
+        self.read(*before, "fetch", line, segment(0))
+        fetched = {path.stem: gzip.decompress(path.read_bytes()) for path in self.folder.glob("fetched/wal/*")}
+        local = {path.name: path.read_bytes() for path in self.home.glob("wal/*")}
+        assert [name for name in fetched | local if fetched.get(name) != local.get(name)] == []
+
+
+@pytest.fixture
+def store():
+    if not shutil.which("rclone"):
+        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
+    with Store("127.0.0.1").running() as made:
+        yield made
+
+
+@pytest.fixture
+def machine(tmp_path, store):
+    with ExitStack() as stack:
+        yield lambda name="first", **variables: Machine(tmp_path / name, store, stack, **variables)
+
+
+def methods(store, first, step):
+    store.requests.clear()
+    first.run(step)
+    return [method for method, _, _ in store.requests]
+
+
+def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store):
+    store.locked = True
+    first, partial, content = machine(), f"wal/{segment(2)}.partial", wal(300_000)
+    first.put(partial, content[:100_000])
+    first.put("points", "0/200010 1 one 1\n")
+    first.start("copy_wal && copy_backups && copy_wal")
+    assert methods(store, first, "copy_wal && copy_backups && copy_metadata") == []
+
+    first.put(partial, content[:101_000])
+    assert methods(store, first, "copy_wal") == ["GET", "PUT"]
+    assert store.requests[-1][2] < 1300
+    first.put(partial, content[:50_000])  # the receiver fills the file again
+    assert methods(store, first, "copy_wal") == []
+
+    first.put(partial, content[:200_000])
+    first.put("points", "0/200010 1 two 1\n")
+    for step in ("copy_wal", "copy_metadata"):
+        store.lost_answers = 1
+        first.run(f"! {step} && {step}")
+    first.put(partial, content[:150_000] + b"other WAL after a crash")
+    first.run("copy_wal")
+    first.assert_wal_is_stored()
+
+    first.put(partial, content)
+    first.start()
+    first.run('batch_size=3 && rm "$state/announced" && copy_wal')  # an idle cluster begins a batch
+    first.assert_wal_is_stored()
+    (line,) = first.lines()
+    assert ([point.name for point in line.repository.points], store.overwrites) == (["two"], [])
+
+
+def test_lost_and_abandoned_wal_is_replaced_without_a_deletion(machine, store):
+    store.locked = True
+    first = machine()
+    for number in (2, 3):
+        first.put(f"wal/{segment(number)}", wal(1000))
+    first.start()
+
+    def abandon(folder, *numbers):
+        for number in numbers:
+            os.renames(first.home / "wal" / segment(number), first.home / "abandoned" / folder / segment(number))
+        first.put("offsite.aside", "".join(f"{segment(number)}\n" for number in numbers))
+
+    abandon(f"{FIRST}-lost", 2, 3)
+    first.put(f"wal/{segment(2)}", wal(1000))
+    first.put(f"wal/{segment(3)}.partial", wal(10))
+    first.run("copy_wal")
+    first.assert_wal_is_stored()
+
+    (first.home / f"wal/{segment(3)}.partial").unlink()
+    abandon(SECOND, 2)
+    first.put(f"wal/{segment(1, timeline=2)}.partial", wal(10))
+    first.run("copy_wal && copy_backups")
+    first.assert_wal_is_stored()
+    assert (first.folder / "fetched/abandoned" / SECOND / segment(2)).exists()
+    assert store.overwrites == []
+
+
+def test_older_wal_and_backups_do_not_delay_new_wal(machine, store):
+    first = machine()
+    first.put(f"wal/{segment(2)}", wal(10))
+    first.back_up(SECOND, 3)
+    first.put(f"wal/{segment(4)}.partial", wal(10))
+    first.start("copy_wal")
+    assert {*first.lines()[0].repository.segments} == {(1, 3), (1, 4)}
+    store.lost_answers = 1
+    first.run("! copy_backups && copy_backups")
+    assert (re.findall(r"copied backup (\S+)", first.log), store.overwrites) == ([SECOND, FIRST], [])
+    first.assert_wal_is_stored()
+
+
+def test_deletions_are_tried_once_and_never_by_a_rehearsal(machine, store):
+    first = machine().start("batch_size=1 && copy_wal && copy_backups")
+    first.put(f"wal/{segment(3)}.partial", wal(10))
+    first.run('copy_wal && rm "$state/announced" && copy_wal && batch_size=360')
+    first.back_up(SECOND, 2)
+    expired = [path for path in first.home.rglob("*") if path.is_file() and re.search(f"{FIRST}|0001$", str(path))]
+    names = (str(path.relative_to(first.home)).replace(segment(1), f"{segment(1)}.gz") for path in expired)
+    first.put("offsite.removed", "".join(f"{name}\n" for name in names))
+    for path in expired:
+        path.unlink()
+    relist = 'rm "$state"/listed.* && copy_wal && copy_metadata && copy_backups'
+    daily = methods(store, first, " && ".join([relist] * 4))
+    time.sleep(2)  # longer than HAOP_KEEP
+    prune = 'rm -f "$state"/pruned.* && prune_store'
+    assert methods(store, first, f"(HAOP_REHEARSAL=yes && {prune})") == []
+    store.locked = True
+    assert methods(store, first, f"{prune} && {prune}").count("DELETE") == 1
+    first.run(f'touch -d @1000 "$refusal" && {prune}')
+    assert first.log.count("refuses deletions") == 1
+
+    store.locked = False
+    daily += methods(store, first, f'touch -d @1000 "$refusal" && {prune}')
+    assert daily.count("DELETE") > len(expired)  # also the first batch
+    assert len(daily) <= 100
+    for version in store.bucket.object_versions.all():
+        if not version.is_latest:
+            version.delete()
+    assert [each.id for each in first.lines()[0].repository.backups] == [SECOND]
+    first.assert_wal_is_stored()
+
+
+def test_a_clone_leaves_the_line_and_does_not_end_it(machine):
+    first, clone = machine().start(), machine("clone")
+    shutil.copy(first.home / "offsite.line", clone.home)
+    clone.start()
+    first.put(f"wal/{segment(2)}.partial", wal(10))
+    first.run('! copy_wal && test -f "$state/lost"')
+    first.start()
+    assert [(each.split, len(each.repository.segments)) for each in active_lineages(first.lines())] == [
+        (False, 1),
+        (True, 2),
+    ]
+
+
+def test_idle_clusters_notice_each_other_and_a_dead_key(machine, store):
+    old, new = machine().start(), machine("new", HAOP_REHEARSAL="yes")
+    new.put("offsite.restored", "")
+    new.start()
+    assert [each.rehearsal for each in active_lineages(new.lines())] == [False, True]
+    new.environment["HAOP_REHEARSAL"] = ""
+    (production,) = active_lineages(new.start().lines())
+    assert not (new.home / "offsite.rival").exists()
+
+    look = 'touch -d @1000 "$state/watched" && copy_changes'
+    old.run(look)
+    new.run(look)
+    assert [(each.home / "offsite.rival").read_text().split()[1] for each in (old, new)] == [
+        production.name,
+        "original",
+    ]
+    assert len(active_lineages(new.lines())) == 2
+    assert methods(store, new, f"{look} && {look}") == ["GET", "GET"]
+    store.fault = 403
+    new.run(f"! {{ {look}; }} && ! copy_changes")
+
+
+def test_overwritten_objects_are_read_as_of_an_earlier_time(machine, store):
+    first = machine()
+    first.put(f"wal/{segment(2)}.partial", wal(10))
+    first.start()
+    before = datetime.now(UTC).isoformat()
+    time.sleep(1)  # the store's times are whole seconds
+    for each in store.bucket.objects.all():
+        each.put(Body=b"junk")
+    assert "--store-as-of" in first.read("list", code=78)
+    first.assert_wal_is_stored("at", before)
+    damaged, new = first.start().lines()
+    assert (damaged.damaged, new.damaged) == (True, False)
+    first.assert_wal_is_stored(line=new.name)
+
+
+def test_each_reason_for_an_unreadable_store_is_named(machine, store):
+    first = machine()
+    store.locked = True
+    assert first.read("probe") == "kept\n"
+    assert first.lines() == []
+    first.start()
+    assert "the bucket other does not exist" in first.read("list", code=78, HAOP_STORE="other/shop")
+    assert "keeps no earlier" in first.read("at", "2026-01-01T00:00:00Z", "list", code=78, HAOP_SFTP="a 127.0.0.1 1")
+    first.put("../secrets/password", "another")
+    assert "OFFSITE_PASSWORD is wrong" in first.read("list", code=78)
+    first.put("../secrets/key", "another")
+    assert "refuses the key" in first.read("list", code=78)
+
+
+def test_the_delay_doubles_after_each_failure(machine):
+    first = machine().start("for n in 1 2 3 4 5 6 99; do retry_delay copy_changes $n; done")
+    assert first.log.split() == ["4", "8", "16", "32", "64", "128", "128"]
