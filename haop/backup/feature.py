@@ -119,6 +119,15 @@ class BackupFeature(Feature):
                 message=f"all backups would be lost with {host}; create their folder on another host, and name that "
                 f'under [backup]: second_host = "{other}"',
             )
+        if (offsite := spec.sidecars.get(Offsite.name)) and not (offsite.include_configuration or spec.hosts):
+            yield Finding(
+                code="offsite-data-only",
+                severity=Severity.INFO,
+                node=Offsite.name,
+                message="after a lost machine the offsite store gives the data, but not haop.toml, .env and the "
+                "certificates; to store them too, encrypted, set include_configuration = true under [offsite]",
+                hint=Hint("edit haop.toml, then: haop up", "up"),
+            )
         for name, archive in found.items():
             if cluster.runtime.state(name).state is State.RUNNING:
                 yield from (

@@ -11,6 +11,7 @@ from haop.backup import repository
 from haop.backup.choice import Scan
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.repository import Lineage, Repository
+from haop.backup.store_hint import store_hint
 from haop.cluster import Cluster
 from haop.cluster.feature import prepare_machine
 from haop.errors import HaopError, Refused
@@ -254,7 +255,7 @@ class OffsiteStore:
             Refused: no store is configured, or it cannot have earlier versions.
         """
         if not isinstance(offsite := cluster.project.spec.sidecars.get(Offsite.name), Offsite):
-            raise Refused("this cluster has no offsite store", hint="see [offsite] in haop.toml")
+            raise Refused("this cluster has no offsite store", hint=store_hint(cluster.project.spec))
         if time and offsite.sftp:
             hint = "leave out --store-as-of; if the server keeps snapshots, bring one back there"
             raise Refused("an SFTP store keeps no earlier versions of its files", hint=hint)

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import TypeAlias
 
 from haop.backup.config import Archive, Offsite, archives
+from haop.backup.store_hint import store_hint
 from haop.doctor.facts import ALERT, FOLLOWER, Facts
 from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts
@@ -77,7 +78,9 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
     else:
         by_hand = Hint("reboot, then: haop status")
         reboot = ("power-cut",), by_hand if facts.spec.container else Hint("haop drill run power-cut", "drill")
-        how = "the database, in the offsite store; the service is down until haop up --from-backup"
+        how = "the database, in the offsite store; the service is down until haop restore --from with the recovery file"
+        if "offsite-data-only" in facts.finding_codes:
+            how += "; the store has no settings, passwords or certificates"
         machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)
     return (
         answer(
@@ -188,8 +191,7 @@ def _backups(facts: Facts) -> Iterator[Obstacle]:
 
 def _offsite(facts: Facts) -> Iterator[Obstacle]:
     if Offsite.name not in facts.spec.sidecars:
-        table = "[offsite]" if Archive.name in facts.spec.sidecars else "[backup] and [offsite]"
-        yield "all data are on this machine", f"set up {table} in {facts.path('haop.toml')}, then: haop up"
+        yield "all data are on this machine", store_hint(facts.spec, facts.path("haop.toml"))
     yield from _backups(facts)
     yield from _problems_of(facts, Offsite.name)
     if not isinstance(health := facts.protection.backups, Gap) and (

@@ -27,6 +27,9 @@ TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the page
 COMMIT, SQL_FILE = "0/7A3F120", ".haop/restores/restored_20260131_141500.sql"
 # These need a bucket or an upgrade. Each has its test in this folder.
 ELSEWHERE = {
+    "haop protect db --backup /mnt/backups/shop --offsite s3://shop-backups/shop": (
+        "test_store_goes_from_protect_to_adopt_and_back"
+    ),
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
     f'haop copy ../rehearsal --offsite --to-time "{TIME}"': "test_copy_from_offsite_does_not_modify_the_store",
     f'haop copy ../postgres15 --line 7461234567890123456 --postgres 15 --to-time "{TIME}"': (

@@ -42,7 +42,7 @@ class StoreAccess:
         if is_sftp(url):
             # ssh-keyscan prints comments too.
             lines = (line for line in values.get(HOST_KEY, "").splitlines() if not line.startswith("#"))
-            keys = [each for line in lines for each in line.split(",") if each.strip()]
+            keys = [" ".join(each.split()) for line in lines for each in line.split(",") if each.strip()]
             offsite = _parse({"store": url, "host_key": keys}, source)
         else:
             given = {"endpoint": values.get(ENDPOINT, "").strip(), "region": values.get(REGION, "").strip()}

@@ -9,12 +9,14 @@ from pathlib import Path
 
 from haop.backup import commands
 from haop.backup.config import Offsite
-from haop.backup.service import OffsiteStore
+from haop.backup.repository import Lineage
+from haop.backup.service import OffsiteStore, concise_errors
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_sftp
 from haop.backup.store.client import StoreClient
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
+from haop.model.hint import Hint
 from haop.operations import render
 from haop.operations.apply import save_edits
 from haop.project import CONFIG, Edit, Project, toml_text
@@ -107,9 +109,7 @@ def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
             if health.offsite_error or not health.offsite_backup:
                 return False
             # The service's report may be about the store before this one.
-            return any(
-                each.id == health.offsite_backup for line in store.lineages() for each in line.repository.backups
-            )
+            return any(_can_restore(store, lineage, health.offsite_backup) for lineage in store.lineages())
 
         try:
             return wait_until(has_backup, deadline=_FIRST_COPY_SECONDS, pause=1, waiting_for="the offsite copy")
@@ -121,6 +121,16 @@ def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
                 hint="see why: haop logs --node offsite; then repeat this command",
             )
     return False
+
+
+def _can_restore(store: OffsiteStore, lineage: Lineage, backup: str) -> bool:
+    """Return whether a lineage has the backup with this ID, and the configuration if the cluster uploads one."""
+    if not any(each.id == backup for each in lineage.repository.backups):
+        return False
+    if store.cluster.project.spec.hosts:
+        return True
+    with concise_errors():
+        return store.cluster.runtime.run_script(store.service, "configuration", lineage.name).strip() not in {"", "{}"}
 
 
 def _client(access: StoreAccess, owner: Owner) -> StoreClient:
@@ -146,9 +156,12 @@ def _run(client: StoreClient, command: str) -> str:
 
 def _unreadable_error(access: StoreAccess) -> Refused:
     backups = f"backups with another {PASSWORD}" if access.password else f"backups, and {PASSWORD} is not set"
-    hint = f"for this database's own backups, set their {PASSWORD}; else {_way_out(access)}"
+    hint = f"for this database's own backups, set their {PASSWORD}; else " + _way_out(access)
     return Refused(f"--offsite: {access.url} has other files, or {backups}", hint=hint)
 
 
 def _way_out(access: StoreAccess) -> str:
-    return f"choose an empty prefix; to bring a lost database back: haop restore --from {shlex.quote(access.url)}"
+    return Hint(
+        f"choose an empty prefix; to bring a lost database back: haop restore --from {shlex.quote(access.url)}",
+        "restore",
+    )

@@ -82,7 +82,7 @@ def init(
       haop init shop --engine patroni --nodes 3 --host h1=ssh://ops@h1,10.0.0.1 --host h2=ssh://ops@h2,10.0.0.2 \\
           --host h3=ssh://ops@h3,10.0.0.3
     """
-    from haop.backup.store.hints import store_hint
+    from haop.backup.store_hint import store_hint
     from haop.cli.output.setup import initialised
     from haop.operations.init import InitOptions, initialise
     from haop.project import CONFIG

@@ -5,6 +5,7 @@ from itertools import chain
 
 from haop.agent.maintenance import DATABASE
 from haop.backup.config import Offsite
+from haop.backup.store_hint import store_hint
 from haop.cli.output import Result, status
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
@@ -75,7 +76,7 @@ def _next_steps(cluster: Cluster) -> Iterator[str]:
     else:
         yield "  test an alert:  haop notify test"
     if Offsite.name not in project.spec.sidecars:
-        yield "  keep a copy:    haop protect --offsite s3://BUCKET/PREFIX"
+        yield f"  keep a copy:    {store_hint(project.spec)}"
 
 
 def undone(container: str, left: Sequence[str]) -> Result:

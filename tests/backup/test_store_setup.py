@@ -1,0 +1,121 @@
+"""`--offsite` of init, protect and adopt, and the recovery file."""
+
+import shutil
+
+import pytest
+
+from haop.backup.store import recovery_file
+from haop.backup.store.access import VARIABLES
+from haop.cluster import Cluster
+from haop.project import load
+from haop.system.waiting import wait_until
+from tests import support
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
+from tests.backup.test_sftp import server  # noqa: F401 - a fixture
+from tests.conftest import REQUIRED
+from tests.protect.stack import plain
+
+PLACE = f"{BUCKET}/shop"
+URL = f"s3://{PLACE}"
+
+
+def export(monkeypatch, **values):
+    for name in VARIABLES:
+        monkeypatch.setenv(name, values.get(name.removeprefix("OFFSITE_").lower(), ""))
+
+
+@pytest.fixture
+def store(monkeypatch):
+    if not shutil.which("rclone"):
+        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
+    with Store("127.0.0.1").running() as made:
+        export(monkeypatch, endpoint=made.url, key_id=KEY_ID, key=KEY)
+        yield made
+
+
+@pytest.fixture
+def init(haop):
+    def run(name, url=URL, runtime="local"):
+        port = str(support.free_ports(2))
+        return haop("init", name, "--runtime", runtime, "--first-port", port, "--backup", f"{name}-b", "--offsite", url)
+
+    return run
+
+
+def assert_refused(done, *texts):
+    assert (done.code, [text for text in texts if text not in done.err]) == (2, []), done
+
+
+def test_refusal_leaves_no_project_and_no_object(haop, init, store, folder, monkeypatch):
+    store.bucket.put_object(Key="photos/cat.jpg", Body=b"cat")
+    assert_refused(init("shop", f"s3://{BUCKET}/photos"), "has other files", "haop restore --from")
+    assert_refused(init("shop", "s3://missing/shop"), "bucket exists")
+    assert_refused(init("shop", runtime="compose"), "the container itself")
+    assert_refused(haop("init", "shop", "--offsite", URL), "--backup /mnt")
+    assert_refused(haop("init", "shop", "--backup", URL), "--offsite URL")
+    monkeypatch.setenv("OFFSITE_KEY", "wrong")
+    assert_refused(init("shop"), "OFFSITE_KEY")
+    assert ([*folder.iterdir()], [each.key for each in store.bucket.objects.all()]) == ([], ["photos/cat.jpg"])
+
+
+def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, store, folder, monkeypatch):
+    store.denies_delete = True
+    assert "refuses deletions" in init("abandoned").out
+    done, root = init("shop"), folder / "shop"
+    file = root / ".haop/shop-recovery.env"
+    kept = recovery_file.read(file)
+    assert (done.out.split()[-1], file.stat().st_mode & 0o777) == (str(file), 0o600)
+    assert kept["OFFSITE_PASSWORD"] not in done.out + done.err
+    try:
+        assert "recovery file" not in haop("-C", "shop", "up").err
+        wait_until((folder / "shop-b/offsite.copied").exists, deadline=90, waiting_for="the first upload")
+        assert_refused(init("other"), "OFFSITE_PASSWORD is not set")
+        assert_refused(init("other", str(file)), "backups of another database", "haop restore --from")
+        monkeypatch.setenv("OFFSITE_PASSWORD", "wrong")
+        assert_refused(init("other"), "another OFFSITE_PASSWORD")
+
+        config = (root / "haop.toml").read_text().replace("include_configuration = true", "")
+        (root / "haop.toml").write_text(config.replace(URL, f"{URL}2"))
+        assert "new recovery file" in haop("-C", "shop", "up", "--yes").err
+        assert "offsite-data-only" in haop("-C", "shop", "status", "--json").out
+        assert recovery_file.read(file) == kept | {"OFFSITE_STORE": f"{URL}2"}
+        assert [*map(recovery_file.read, root.glob(".haop/former-stores/*"))] == [kept]
+    finally:
+        support.destroy(Cluster.of(load(root)))
+
+
+def test_recovery_file_has_the_private_key_that_a_path_names(init, server, folder, monkeypatch):  # noqa: F811
+    url = f"sftp://{server}{folder}/store"
+    export(monkeypatch, key="user", host_key=(folder / "user.pub").read_text())
+    assert_refused(init("shop", url), "key mismatch")
+    export(monkeypatch, key="user", host_key=(folder / "host.pub").read_text())
+    assert init("shop", url).code == 0
+    export(monkeypatch)
+    (folder / "user").unlink()
+    assert init("other", "shop/.haop/shop-recovery.env").code == 0
+    assert [*(folder / "store").iterdir()] == []
+
+
+@pytest.mark.runtimes("compose")
+@pytest.mark.timeout(1800)
+def test_store_goes_from_protect_to_adopt_and_back(runtime, monkeypatch):
+    with plain() as shop, Store(docker_bridge()).running() as store:
+        export(monkeypatch, endpoint=store.url, key_id=KEY_ID, key=KEY)
+        command = ("protect", "db", "--backup", str(shop.repository), "--offsite", URL)
+        assert "the passwords of .env" in shop.haop(*command, "--dry-run")
+        assert [*store.bucket.object_versions.all()] == []
+
+        file = shop.project / f".haop/{shop.project.name}-recovery.env"
+        expected = {"store": URL, "recovery_file": str(file), "has_backup": True}
+        assert shop.haop(*command, "--yes", "--json")["offsite"] == expected
+        kept = file.read_text()
+        export(monkeypatch)
+        assert shop.haop(*command, "--json")["offsite"] == expected
+
+        shop.haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(3)))
+        assert shop.haop("adopt", "db", "--offsite", URL, "--json")["offsite"] == expected
+        assert file.name in shop.haop("adopt", "--undo", "--yes")
+        shop.haop("protect", "db", "--yes")
+        assert str(file) in shop.haop("protect", "--undo", "--yes")
+        assert file.read_text() == kept
