@@ -39,7 +39,7 @@ FEATURES = [
     "haop.lost_machine",
 ]
 # The features whose hooks also work on a server that haop only observes.
-OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring")
+OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring", "haop.lost_machine")
 
 
 def feature_modules(name: str, among: Iterable[str] | None = None) -> list[ModuleType]:

@@ -16,7 +16,7 @@ from haop.system.programs import run
 
 _SECONDS = 600.0  # an image may have to be pulled or built
 _KEEP_IMAGES = ("--pull=missing",)  # in place of a pull_policy that pulls or builds at each start
-_DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,12 +134,12 @@ def image_of(config: Mapping[str, Any]) -> str | None:
 
 def default_file(folder: Path) -> Path | None:
     """Return the file that a plain `docker compose` reads in the folder."""
-    return next((folder / name for name in _DEFAULT_NAMES if (folder / name).exists()), None)
+    return next((folder / name for name in DEFAULT_NAMES if (folder / name).exists()), None)
 
 
 def override_files(folder: Path) -> list[Path]:
     """Return the folder's override files, which a plain `docker compose` may read after the default file."""
-    paths = ((folder / name).with_suffix(f".override{Path(name).suffix}") for name in _DEFAULT_NAMES)
+    paths = ((folder / name).with_suffix(f".override{Path(name).suffix}") for name in DEFAULT_NAMES)
     return [*filter(os.path.lexists, paths)]
 
 

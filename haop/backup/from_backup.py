@@ -43,6 +43,7 @@ class Request:
     accept_loss: bool = False
     lineage: str | None = None  # the lineage that --line names
     store_time: datetime | None = None  # read the offsite store as it was at this time
+    is_for_store: bool = False  # `lineage` and `store_time` mean nothing if a repository has the backups
     ask: Callable[[Sequence[Lineage]], Lineage]  # asks which of several lineages to restore
     confirm: Callable[[str], bool]  # asks whether to continue although commits may be missing
 
@@ -296,12 +297,14 @@ def restore_first_node(cluster: Cluster, request: Request, progress: Progress) -
         if found.receiving:
             hint = "for a rehearsal or for staging, run this in its project: haop copy FOLDER"
             raise Refused(f"a running cluster writes to {found.folder}", hint=hint)
-        if request.store_time and not found.empty:
+        if request.store_time and not (found.empty or request.is_for_store):
             hint = "to restore from the offsite store, name an empty folder as backup.repository"
             raise Refused(f"--store-as-of reads the offsite store, but {found.folder} has backups", hint=hint)
         store = OffsiteStore.of(cluster, request.store_time) if found.empty and Offsite.name in spec.sidecars else None
         if store:
             cluster.runtime.start(store.service)
+        elif request.is_for_store:
+            request = replace(request, lineage=None, store_time=None)
         elif Offsite.name in spec.sidecars and request.target == Target():
             _LOG.warning(
                 "only %s is read. If that folder is an older copy, as from a snapshot of the machine, the offsite "

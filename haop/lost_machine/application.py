@@ -41,7 +41,7 @@ class Application:
         project = self.found.project
         if self.found.stand_in:
             name = Path(project.files[0]).name
-            return f"{name} has only the database: replace it with your application's files, then: {self.lost.command}"
+            return f"{name} has only the database: replace it with your application's files, then: {self.found.command}"
         return f"start the application: {start_command.of_project(project)}"
 
 
@@ -82,7 +82,6 @@ def _protected(stored: StoredProject, config: str, root: Path, image: str | None
         volume=old.volume,
         mount=old.mount,
         keys={**old.keys, "image": image or old.keys.get("image", f"postgres:{spec.postgres}"), "container_name": name},
-        command="docker compose up --detach",
     )
     found = compose_files.find(lost, root.parent)
     if image and not found.stand_in:

@@ -10,10 +10,12 @@ from pathlib import Path
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
+from haop.backup.config import Offsite
 from haop.backup.from_backup import Request
 from haop.backup.records import STORED_FILE
 from haop.backup.recovery import Recovery
 from haop.backup.request import up_from_backup
+from haop.backup.service import OffsiteStore, started
 from haop.backup.store import recovery_file
 from haop.cluster import Cluster, command_lock
 from haop.errors import HaopError, Refused
@@ -21,12 +23,12 @@ from haop.lost_machine import new_cluster, plan
 from haop.lost_machine.plan import Options, Plan
 from haop.lost_machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
-from haop.lost_machine.unfinished import has_started
 from haop.operations import init, up
 from haop.operations.apply import save_edits
 from haop.operations.status import Assessment
 from haop.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
 from haop.project.audit import record
+from haop.protect import swap
 from haop.protect.records import ORIGIN
 from haop.protect.runtime import ContainerRuntime
 from haop.state.core import replacement
@@ -34,6 +36,7 @@ from haop.state.record import DOT_HAOP
 from haop.system import state_file
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.programs import defer_signals
+from haop.system.tolerance import tolerated
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +50,7 @@ class Restored:
 
 def has_begun(root: Path) -> bool:
     """Return whether an earlier call has written the project, and has not started its database."""
-    return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists() and not has_started(load_folder(root))
+    return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists()
 
 
 def variables_of_begun(start: Path) -> dict[str, str] | None:
@@ -63,6 +66,7 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
     env, config = files.pop(ENV), _rehearsal(not is_production).change(files.pop(CONFIG).decode())
     begun = StoreRestore(
         url=stored.access.url,
+        digest=applied.digest(stored.files),
         is_new_cluster=not stored.files,
         next_step=application.next_step if application else "",
     )
@@ -77,8 +81,8 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
             STORED_FILE.named(CONFIG).write(root / DOT_HAOP, stored.files[CONFIG])
         applied.restore_missing_files(root, files)
         if application:
-            if text := application.found.stand_in:
-                state_file.replace(Path(application.found.project.files[0]), text.encode(), mode=0o600)
+            for path, text in application.found.stand_in.items():
+                state_file.replace(Path(path), text.encode(), mode=0o600)
             application.write_record()
         state_file.replace(root / CONFIG, config.encode(), mode=0o644)
         state_file.replace(root / ENV, env, mode=0o600)
@@ -105,15 +109,19 @@ def run(
         migration.migrate_if_needed(cluster.project)
         cluster = _with_options(cluster, stored, options)
         recovery_file.update(cluster.project)  # else `haop up` would ask to keep a file that the operator has just used
+        if isinstance(cluster.runtime, ContainerRuntime):
+            swap.resume(cluster.runtime)  # before its first rename, that cancels the earlier restore
         if replacement.pending(cluster.project):
             operator.caution("an earlier call has restored the data, to its own target; they are started")
             assessment = up.up(cluster, operator, lambda _plan: True)
+            operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             _create_protected_container(cluster, operator)
-            request = replace(request, lineage=stored.lineage.name) if stored.is_chosen else request
-            fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged
+            lineage = stored.lineage.name if stored.is_chosen else request.lineage
+            request = replace(request, lineage=lineage, is_for_store=True)
+            is_same = begun.digest == applied.digest(stored.files)
+            fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged if is_same else None
             cluster, assessment = up_from_backup(cluster, request, operator, report, prune=False, fit=fit)
-        STORE_RESTORE.remove(cluster.project)
     if begun.is_new_cluster:
         return Restored(cluster, assessment, _about_new_cluster(cluster))
     return Restored(cluster, assessment, begun.next_step)
@@ -121,11 +129,28 @@ def run(
 
 def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:
     """End the rehearsal: start the heartbeat, and let the offsite service prune. Safe to repeat."""
+    if cluster.project.spec.rehearsal and (later := _later_writes(cluster, operator)):
+        operator.warn(
+            f"this database lacks what another machine has written since the restore: {'; '.join(later)}",
+            f"to get those writes, {plan.END_REHEARSAL}; then: haop restore --from",
+        )
+        operator.confirm("Make it production without those writes?")
     was_rehearsal, cluster = cluster.project.spec.rehearsal, cluster.edited(_rehearsal(False))  # noqa: FBT003 - the key's value
     assessment = up.up(cluster, operator, operator.consent)
     if was_rehearsal:
         record(cluster.project, "restore --production", "this project replaces production")
     return cluster, assessment
+
+
+def _later_writes(cluster: Cluster, operator: Operator) -> list[str]:
+    """Describe the store's lines, other than rehearsals, that were written after this project's first event."""
+    since = next((event.at for event in cluster.project.events()), None)
+    if since and Offsite.name in cluster.project.spec.sidecars:
+        with tolerated("haop cannot tell whether production has gone on since the restore"):
+            with operator.step("list the offsite store"), started(cluster, Offsite.name):
+                others = [each for each in OffsiteStore.of(cluster).lineages() if not each.rehearsal]
+            return [f"line {each}" for each in others if each.last_write and each.last_write > since]
+    return []
 
 
 def _rehearsal(value: bool) -> Edit:  # noqa: FBT001 - the key's value

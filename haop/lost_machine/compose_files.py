@@ -1,13 +1,14 @@
 """Finds the application's Compose files on the new machine. Without any, a file with only the database stands in."""
 
 import os
+import shlex
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from haop.application import compose_project, override_file, relocation, without_override, yaml_compose
+from haop.application import compose_project, override_file, relocation, start_command, without_override, yaml_compose
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.application.yaml_text import dumps
@@ -16,6 +17,11 @@ from haop.errors import HaopError, Refused
 _HEADING = """\
 # Written by haop restore --from, because this folder had no Compose file. It has only the database.
 # Replace it with your application's own file, and then run: {command}
+"""
+_NAME_FILE = """\
+# Written by haop restore --from. Keep it: with the project's former name, Compose finds the volume of the database.
+name: {name}
+services: {{}}
 """
 
 
@@ -28,7 +34,7 @@ class LostService:
     volume: str  # or a folder
     mount: str
     keys: Mapping[str, Any] = field(repr=False)  # of the service, as far as the server needs them
-    command: str  # that takes up the user's own files
+    command: str = ""  # that takes up the user's own files, if their start is not enough
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +43,8 @@ class FoundService:
 
     project: ComposeProject
     volume: str
-    stand_in: str = field(default="", repr=False)  # the text of the project's only file, which is yet to be written
+    stand_in: Mapping[str, str] = field(default_factory=dict, repr=False)  # files that are yet to be written, by path
+    command: str = ""  # that takes up the user's own files in their place
 
 
 def find(lost: LostService, folder: Path) -> FoundService:
@@ -54,6 +61,8 @@ def find(lost: LostService, folder: Path) -> FoundService:
         files=_paths_in(folder, old.files, old.folder),
         env_files=_paths_in(folder, old.env_files, old.folder),
     )
+    if folder.name != Path(old.folder).name or not compose_project.existing_files(project):
+        _refuse_parent_folder(old, folder)
     if not compose_project.existing_files(project):
         if not (default := compose_project.default_file(folder)):
             return _with_stand_in(lost, project)
@@ -75,6 +84,15 @@ def moved_volume(volume: str, old: ComposeProject, new: ComposeProject) -> str:
     if volume.startswith(f"{old.name}_"):
         return new.name + volume.removeprefix(old.name)
     return relocation.moved_path(volume, old.folder, new.folder)
+
+
+def _refuse_parent_folder(old: ComposeProject, folder: Path) -> None:
+    """Refuse if the application's files are in a subfolder, as in deploy/ of a checkout."""
+    parts = Path(old.folder).parts
+    for inner in (folder.joinpath(*parts[first:]) for first in range(1, len(parts))):
+        if old.files and all(map(os.path.isfile, _paths_in(inner, old.files, old.folder))):
+            hint = f"repeat the command there: cd {shlex.quote(str(inner))}"
+            raise Refused(f"the application's Compose project is in {inner}", hint=hint)
 
 
 def _paths_in(folder: Path, paths: Sequence[str], old_folder: str) -> list[str]:
@@ -102,17 +120,22 @@ def _configuration(project: ComposeProject, service: str) -> Mapping[str, Any]:
 
 
 def _with_stand_in(lost: LostService, project: ComposeProject) -> FoundService:
-    """Describe a Compose file whose volume has the name that the application's own file will give it here."""
-    file = Path(project.folder, Path(next(iter(project.files), "compose.yaml")).name)
-    lines = [f"name: {dumps(project.name)}"] if project.name else []
-    name = project.name or compose_project.name_for_folder(project.folder)
-    project = replace(project, name=name, files=[str(file)], env_files=())
-    volume = moved_volume(lost.volume, lost.project, project)
+    """Describe a Compose file with the former names of project and volume, which the user's files may spell out."""
+    folder, name = Path(project.folder), lost.project.name
+    file = folder / Path(next(iter(project.files), "compose.yaml")).name
+    own = replace(project, name=name, files=project.files or [str(file)])
+    command = lost.command or start_command.of_project(own)
+    volume, lines = moved_volume(lost.volume, lost.project, own), [f"name: {dumps(name)}"]
     key = volume.removeprefix(f"{name}_")
     keys = {**lost.keys, "restart": "unless-stopped", "volumes": [f"{key}:{lost.mount}"]}
     lines += ["services:", f"  {dumps(lost.name)}:"]
     lines += (f"    {each}: {dumps(value)}" for each, value in keys.items() if value)
     if not volume.startswith("/"):
         lines += ["volumes:", f"  {dumps(key)}: {dumps({'name': volume})}"]
-    text = _HEADING.format(command=lost.command) + yaml_compose.escape_dollars("\n".join(lines))
-    return FoundService(project=project, volume=volume, stand_in=f"{text}\n")
+    files = {str(file): _HEADING.format(command=command) + yaml_compose.escape_dollars("\n".join([*lines, ""]))}
+    is_read = file.name in compose_project.DEFAULT_NAMES and not compose_project.override_files(folder)
+    if is_read and not compose_project.has_default_name(own):  # else a plain start would make an empty database
+        files[str(file.with_suffix(f".override{file.suffix}"))] = _NAME_FILE.format(name=dumps(name))
+    return FoundService(
+        project=replace(own, files=[*files], env_files=()), volume=volume, stand_in=files, command=command
+    )

@@ -22,11 +22,13 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.operations import init, other_machine
 from haop.operations.other_machine import parse_spec
-from haop.project import CONFIG, ENV, STACK, Edit, env_file, identity, location, toml_text
+from haop.project import CONFIG, ENV, STACK, Edit, env_file, identity, loading, location, toml_text
 from haop.project.names import ID_KEY
 from haop.runtimes.compose import applied_volume
 from haop.state.core.configuration import ADOPTION
 from haop.state.record import DOT_HAOP
+
+END_REHEARSAL = "end the rehearsal (docker compose down --volumes; haop down --volumes), and delete haop's folder"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,7 +160,8 @@ def _repository(given: str | None, spec: ClusterSpec, start: Path, root: Path) -
         candidates.insert(0, former)
         if other_machine.has_files(former):
             remarks.append(
-                f"{former} may have later commits than the store; to restore those: --backup {shlex.quote(str(former))}"
+                f"{former} has files; only if that is the lost machine's own disk, and no rehearsal's folder, it has "
+                f"the last seconds too: --backup {shlex.quote(str(former))}"
             )
     for candidate in candidates:
         with suppress(Refused):
@@ -182,6 +185,9 @@ def _require_free(root: Path, *, is_stored: bool) -> None:
 
 
 def _taken_error(root: Path) -> Refused:
+    if (project := loading.peek(root)) and project.spec.rehearsal:
+        hint = f"to go on with its data: haop restore --production; to restore anew, first {END_REHEARSAL}"
+        return Refused(f"{root} has an earlier restore, which is a rehearsal", hint=Hint(hint, "restore"))
     hint = (
         "if its database runs: haop status; to restore with its own files: haop up --from-backup; "
         "to restore with the store's files, move that folder away"
@@ -194,5 +200,5 @@ def _require_unused_name(name: str) -> None:
         raise Refused(
             f"this machine has {name} already",
             hint="for a rehearsal beside it, run in its folder: haop copy FOLDER --offsite; "
-            f"if only its folder is lost: haop join --name {name}",
+            f"if only its folder is lost: haop join --name {name}; if it is a rehearsal, {END_REHEARSAL}",
         )

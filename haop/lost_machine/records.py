@@ -10,6 +10,7 @@ class StoreRestore:
     """A restore whose project is written, and whose database does not run yet."""
 
     url: str
+    digest: str  # of the stored files from which the project was written
     is_new_cluster: bool  # the store had no configuration
     next_step: str = ""  # for the operator, once the database runs
 

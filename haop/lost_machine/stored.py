@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import count
 from pathlib import PurePosixPath
 
 from haop.backup import choice, repository
@@ -62,7 +63,8 @@ def read(access: StoreAccess, request: Request, progress: Progress) -> StoredPro
         error.hint = "; ".join(_contents(each) for each in found)
         raise
     with progress.step("read the configuration"):
-        files = _unpack(run("configuration", lineage.name), lineage)
+        versions = (_unpack(run("configuration", lineage.name, str(skipped))) for skipped in count())
+        files = next(each for each in versions if not _is_of_other_version(each, lineage))
     return StoredProject(access=access, lineage=lineage, is_chosen=is_chosen, target=route.title, files=files)
 
 
@@ -84,16 +86,19 @@ def _contents(lineage: Lineage) -> str:
     return f"--line {lineage.name} has {', '.join(parts) or 'no complete backup'}"
 
 
-def _unpack(text: str, lineage: Lineage) -> applied.Files:
+def _is_of_other_version(files: applied.Files, lineage: Lineage) -> bool:
+    """Return whether an upgrade has applied this configuration just before the line ended."""
+    return bool(files) and lineage.repository.postgres not in {None, parse_spec(files[CONFIG].decode()).postgres}
+
+
+def _unpack(text: str) -> applied.Files:
     try:
         files = applied.decode(text.encode()) if text.strip() else {}
         if not files:
             return {}
-        spec = parse_spec(files[CONFIG].decode())
+        parse_spec(files[CONFIG].decode())
         files[ENV].decode()
     except (SpecError, ValueError, KeyError) as error:
         hint = "install a haop that is at least as new as the lost machine's"
         raise Refused(f"the store's configuration cannot be read: {error}", hint=hint) from error
-    if lineage.repository.postgres not in {None, spec.postgres}:  # it was applied during an upgrade
-        return {}
     return {name: each for name, each in files.items() if applied.is_portable(PurePosixPath(name))}

@@ -10,14 +10,9 @@ from haop.state.core import replacement
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
-    if not (begun := STORE_RESTORE.read(project)) or replacement.pending(project) or has_started(project):
+    if not (begun := STORE_RESTORE.read(project)) or replacement.pending(project):
         return
     if locks.command_record(project):  # the restore itself
         return
     hint = f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}"
     yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore --from"})
-
-
-def has_started(project: Project) -> bool:
-    """Return whether the restored database has been started, if only by a `haop up` after an interruption."""
-    return any((event.action, event.outcome) == ("up", "done") for event in project.newest_events())

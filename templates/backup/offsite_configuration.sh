@@ -16,8 +16,9 @@ copy_configuration() {
     echo "$here $digest" >"$state/backups.configuration"
 }
 
-configuration() {  # a line: prints its newest configuration, if it has one
+configuration() {  # a line, and how many of its newest versions to skip: prints that configuration, if there is one
     find_objects
-    objects_of_line "$1" | grep -E '^(lines/[^/]*/)?configuration/[0-9]{6}-' | tail -n 1 | download "$state/configuration"
+    objects_of_line "$1" | grep -E '^(lines/[^/]*/)?configuration/[0-9]{6}-' | sort -r | sed -n "$((${2:-0} + 1))p" |
+        download "$state/configuration"
     find "$state/configuration" -type f -exec cat {} +
 }

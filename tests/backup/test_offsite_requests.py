@@ -51,7 +51,7 @@ def test_requests_stay_within_the_daily_limits(runtime, haop, store):  # noqa: F
         assert "offsite-failed" not in {finding.code for finding in status.observe(idle).findings}
     idling, writing = (Counter(method for method, url, _ in requests if name in url) for name in ("idle", "busy"))
     sent = sum(size for _, _, size in requests)
-    print(f"idle: {idling}; light writes: {writing}; {sent} bytes")  # noqa: T201 - the published figures
+    print(f"idle: {idling}; light writes: {writing}; {sent} bytes")
     assert (idling["PUT"], store.overwrites) == (0, [])
     assert idling.total() * PERIODS + HOURLY + DAILY <= 500
     assert writing["PUT"] >= 9

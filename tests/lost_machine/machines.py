@@ -27,7 +27,10 @@ class Lost:
         """Yield a stack in a folder with only the recovery file and these files of the lost folder."""
         new = copy.deepcopy(self.stack)
         new.folder = self.stack.folder.with_name(self.stack.name + suffix)
-        new.project, new.container = new.folder / self.stack.project.name, f"{new.folder.name}-db-1"
+        new.project, new.container = (
+            new.folder / self.stack.project.name,
+            f"{new.folder.name if files else new.name}-db-1",
+        )
         new.folder.mkdir()
         shutil.copy(next(self.saved.glob("*/.haop/*-recovery.env")), new.folder)
         self.copy(new, *files)

@@ -27,7 +27,7 @@ def lost():
 def application_sees(stack):
     """Write as the application does; return the number of orders, and a setting."""
     psql = ("psql", "-XAtq", f"postgresql://shop:{PASSWORD}@db/shop", "-cINSERT INTO orders DEFAULT VALUES")
-    client = ("run", "--rm", "--network", f"{stack.folder.name}_default", "postgres:17")
+    client = ("run", "--rm", "--network", stack.container.replace("-db-1", "_default"), "postgres:17")
     return stack.docker(*client, *psql, "-cSELECT count(*) FROM orders", "-cSHOW work_mem").split()
 
 

@@ -29,7 +29,7 @@ def test_empty_folder_gets_a_database_that_the_applications_file_then_uses(lost)
 
         assert new.write() == 1003
         new.await_archive()
-        assert "has a project of haop already" in restore(new, code=2)
+        assert "has an earlier restore" in restore(new, code=2)
 
 
 def test_database_that_the_owner_has_started_too_early_is_set_aside(lost):
@@ -43,7 +43,7 @@ def test_database_that_the_owner_has_started_too_early_is_set_aside(lost):
 
 
 def test_restore_goes_on_after_the_owner_has_corrected_the_image(lost):
-    with lost.new_folder() as new:
+    with lost.new_folder("compose.yaml") as new:
         new.edit(image="postgres:15")
         assert "cannot start on a backup of PostgreSQL 17" in restore(new, code=2)
         assert "has not restored the data yet" in new.haop("up", code=2)

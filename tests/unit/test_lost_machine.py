@@ -69,13 +69,13 @@ def test_port_in_use_is_replaced(monkeypatch, tmp_path):
 def lost(volume, name="shop", files=("docker-compose.yml",)):
     project = ComposeProject(name=name, folder="/srv/shop", files=[f"/srv/shop/{each}" for each in files])
     keys = {"image": "postgres:17", "command": ["-c", "search_path=$user"]}
-    return compose_files.LostService(project=project, name="db", volume=volume, mount="/data", keys=keys, command="")
+    return compose_files.LostService(project=project, name="db", volume=volume, mount="/data", keys=keys)
 
 
 @pytest.mark.parametrize(
     ("volume", "project", "here"),
     [
-        ("shop_data", "shop", "new_data"),
+        ("shop_data", "shop", "shop_data"),
         ("prod_data", "prod", "prod_data"),
         ("external", "shop", "external"),
         ("/srv/shop/data", "shop", "{}/new/data"),
@@ -85,17 +85,27 @@ def lost(volume, name="shop", files=("docker-compose.yml",)):
 def test_stand_in_has_the_volume_that_the_applications_file_will_name(tmp_path, volume, project, here):
     found = compose_files.find(lost(volume, project), tmp_path / "new")
 
-    document = yaml.safe_load(found.stand_in)
+    document, name_file = map(yaml.safe_load, found.stand_in.values())
+    assert document["name"] == name_file["name"] == project
+    assert f"-p {project} " in found.command
     source = document["services"]["db"]["volumes"][0].removesuffix(":/data")
     assert document.get("volumes", {}).get(source, {}).get("name", source) == found.volume == here.format(tmp_path)
     assert document["services"]["db"]["command"] == ["-c", "search_path=$$user"]
-    assert found.project.files == [f"{tmp_path}/new/docker-compose.yml"]
+    assert [Path(each).name for each in found.stand_in] == ["docker-compose.yml", "docker-compose.override.yml"]
 
 
 def test_missing_one_of_several_compose_files_is_refused(tmp_path):
     (tmp_path / "base.yml").touch()
     with pytest.raises(Refused, match=r"started with prod\.yml"):
         compose_files.find(lost("shop_data", files=("base.yml", "prod.yml")), tmp_path)
+
+
+def test_parent_of_the_applications_folder_is_refused(tmp_path):
+    (tmp_path / "shop").mkdir()
+    for folder in (tmp_path, tmp_path / "shop"):
+        (folder / "docker-compose.yml").touch()
+    with pytest.raises(Refused, match=f"project is in {tmp_path}/shop"):
+        compose_files.find(lost("shop_data"), tmp_path)
 
 
 def test_only_the_projects_own_files_come_from_a_store():

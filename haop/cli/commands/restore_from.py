@@ -36,6 +36,10 @@ def from_store(
     show("\n".join(plan.summary(found)))
     root = plan.project_folder(found, start)
     planned = None if command.has_begun(root) else plan.make(found, start, root, options)
+    if not planned and options.image and found.spec and found.spec.container:
+        raise Refused(
+            "--image: the restore has begun", hint="name the image in the Compose file, and leave that option out"
+        )
     lines = [*planned.lines()] if planned else [f"go on with the restore of {found.target} in {root}"]
     show("\n  ".join(("plan:", *lines, *([_REHEARSAL] if planned and not options.is_production else []))))
     if dry_run:
@@ -47,6 +51,10 @@ def from_store(
     done = command.run(root, found, request, options, terminal, report=lambda each: show(results.recovered(each)))
     for finding in unlogged.warnings(done.cluster, "after a restore"):
         terminal.warn(finding.message)
+    for kept in start.glob("*recovery*.env"):
+        terminal.caution(
+            f"take {kept.name} out of this folder, where git or an image's build could pick its secrets up"
+        )
     result = started(done.cluster, done.assessment)
     show(result._replace(text=[*result.text, *filter(None, [done.next_step])]))
 
