@@ -186,13 +186,16 @@ def _require_free(root: Path, *, is_stored: bool) -> None:
 
 def _taken_error(root: Path) -> Refused:
     if (project := loading.peek(root)) and project.spec.rehearsal:
-        hint = f"to go on with its data: haop restore --production; to restore anew, first {END_REHEARSAL}"
-        return Refused(f"{root} has an earlier restore, which is a rehearsal", hint=Hint(hint, "restore"))
-    hint = (
+        hint = Hint(
+            f"to go on with its data: haop restore --production; to restore anew, first {END_REHEARSAL}", "restore"
+        )
+        return Refused(f"{root} has an earlier restore, which is a rehearsal", hint=hint)
+    hint = Hint(
         "if its database runs: haop status; to restore with its own files: haop up --from-backup; "
-        "to restore with the store's files, move that folder away"
+        "to restore with the store's files, move that folder away",
+        "up",
     )
-    return Refused(f"{root} has a project of haop already", hint=Hint(hint, "up"))
+    return Refused(f"{root} has a project of haop already", hint=hint)
 
 
 def _require_unused_name(name: str) -> None:

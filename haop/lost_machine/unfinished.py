@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator
 
 from haop.lost_machine.records import STORE_RESTORE
+from haop.model.hint import Hint
 from haop.project import Project, locks
 from haop.project.unfinished import Unfinished, interrupted_finding
 from haop.state.core import replacement
@@ -14,5 +15,5 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         return
     if locks.command_record(project):  # the restore itself
         return
-    hint = f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}"
-    yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore --from"})
+    hint = Hint(f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}", "restore")
+    yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore"})

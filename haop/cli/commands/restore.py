@@ -142,7 +142,7 @@ def restore(
         "--postgres": postgres,
     }
     if given := [option for option, value in of_from.items() if value is not None]:
-        raise Refused(f"{given[0]} is an option of --from", hint="leave it out, or see: haop restore --help")
+        raise Refused(f"{given[0]} is an option of --from", hint="leave it out, or add --from")
     if production:
         from haop.cli.commands.restore_from import confirm_production
 
