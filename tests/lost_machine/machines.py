@@ -58,7 +58,7 @@ def remove(stack):
 
 
 @contextmanager
-def lost_stack(command, change, **service):
+def lost_stack(command, change, /, **service):
     """Protect or adopt a stack with `--offsite`, let `change` work on it, and remove it once the store has that."""
     with plain(**service) as stack, Store(docker_bridge()).running() as store:
         with pytest.MonkeyPatch.context() as patch:
