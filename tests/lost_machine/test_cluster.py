@@ -1,6 +1,7 @@
 """A cluster of `haop init` comes back from its store, with its configuration or without."""
 
 import shutil
+from contextlib import ExitStack
 
 import pytest
 
@@ -29,7 +30,8 @@ def stores():
     if not shutil.which("rclone"):
         pytest.skip("rclone is not on this machine")
     with Store("127.0.0.1").running() as store:
-        with archived("local") as first:
+        with archived("local") as first, ExitStack() as ending:
+            ending.callback(first.runtime.stop, "offsite")
             root = first.project.root
             (root / ".env").write_text(env := env_file.with_values((root / ".env").read_text(), SECRETS))
             cluster = configured(root, "postgres.parameters", max_connections=123, work_mem="7MB")
