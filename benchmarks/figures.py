@@ -55,7 +55,7 @@ SUMMARY = Table(
             "the primary's machine is lost",
             (
                 f"you restore the dump: {_LOSS}",
-                f"you restore the offsite copy, up to five minutes old: {_LOSS}",
+                f"you restore the offsite copy, up to 90 s old: {_LOSS}",
                 f"you run `haop promote`: {_LOSS}",
                 f"automatic, if the application runs on another: {_LOSS}",
             ),

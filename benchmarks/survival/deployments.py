@@ -74,7 +74,7 @@ class Adopted(Plain):
 
 class OneMachine(Adopted):
     def prepare_loss(self) -> Machine:
-        """The offsite store is added last: its first upload comes at once, and a later one after five minutes."""
+        """The offsite store is added last: its first upload comes at once, and a later one after a minute."""
         self.back_up()
         self._add_offsite_store()
         newest = max(self.first.file(BACKUPS).glob("backups/*.info")).stem

@@ -471,7 +471,7 @@ def parse_lineages(printed: Iterable[str]) -> Sequence[Lineage]:
         last_write = last_write or max((each.written for each in content.segments.values()), default=None)
         if name != ORIGINAL_LINEAGE:
             restored_at = restored_at or datetime.strptime(name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
-        if content.segments or content.backups:
+        if content.segments or content.backups or "damaged" in words:
             found.append(
                 Lineage(
                     name=name,

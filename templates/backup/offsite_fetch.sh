@@ -157,7 +157,9 @@ describe_lines() {  # the second argument of download
     find_objects
     for each in original $(sed -n 's|^lines/\([^/]*\)/.*|\1|p' "$state/objects" | uniq); do
         objects_of_line "$each" >"$state/line"
-        awk -v small="$small" '$1 ~ small && $1 !~ /README/' "$state/line" | download_unless_damaged "$state/small" "$1"
+        # An object that is too short to decrypt is listed as empty, and would count as missing.
+        awk -v small="$small" '($1 ~ small && $1 !~ /README/) || ($3 <= 0 && $1 ~ /[.](gz|zst)$/)' "$state/line" |
+            download_unless_damaged "$state/small" "$1"
         read -r _ born alive _ origin <<WRITER
 $(sanitised_line 2>/dev/null <"$state/small/${prefix}writer" || true)
 WRITER

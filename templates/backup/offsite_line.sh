@@ -135,7 +135,7 @@ watch_line() (  # its name
     use_line "$1"
     batch=$(cat "$state/batch.$1" 2>/dev/null) alive=
     if [ -z "$batch" ]; then
-        (export TZ=UTC && list_store --use-server-modtime --format pt "$here") >"$state/top" || return 1
+        list_store --use-server-modtime --format pt "$here" >"$state/top" || return 1
         alive=$(sed -n 's/^writer;//p' "$state/top")
         if [ "$alive" ]; then alive=$(date -u -d "$alive" +%s); fi
     fi

@@ -46,12 +46,12 @@ SFTP
 
 list_store() {  # options and a folder of the store, which may not exist yet
     status=0
-    rclone lsf --s3-no-head-object --low-level-retries "${list_attempts:-1}" "$@" </dev/null || status=$?
+    TZ=UTC rclone lsf --s3-no-head-object --low-level-retries "${list_attempts:-1}" "$@" </dev/null || status=$?
     [ "$status" -eq 0 ] || [ "$status" -eq 3 ]
 }
 
 list_objects() {  # as list_store: prints NAME SIZE DATE TIME, in UTC. Enters no folder that a filter excludes
-    (export TZ=UTC && list_store --files-only --disable ListR --use-server-modtime --format pst --separator ' ' "$@")
+    list_store --files-only --disable ListR --use-server-modtime --format pst --separator ' ' "$@"
 }
 
 upload() {  # a file, an unused path in the store; atomic. With S3 it is one request: a retry could write the object twice

@@ -52,6 +52,7 @@ Then run these commands in an empty folder, which becomes R. NAME~000001 replace
     find . -name '*.part' -delete
     find . -name '*~*' | sort | while read -r f; do mv "$f" "${f%~*}"; done
     find wal backups -type f -size 0 -delete
+    for f in wal/*.partial.gz; do if [ -f "${f%%.*}.zst" ]; then rm "$f"; fi; done
     find backups -maxdepth 1 -name '*.tar.gz' -exec tar -C backups -xzf {} ';'
     find journal -name '*.gz' | sort | while read -r f; do
         offset=${f##*-} segment=$(echo "$f" | cut -d - -f 5)

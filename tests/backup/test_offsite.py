@@ -6,6 +6,8 @@ import os
 import re
 import shutil
 import socket
+import subprocess
+import textwrap
 from collections.abc import Iterator
 from datetime import timedelta
 from functools import partial
@@ -39,6 +41,7 @@ from tests.backup.support import (
     time_between_commits,
     write,
 )
+from tests.backup.test_targets import rows_by_readme
 from tests.conftest import REQUIRED, Haop
 from tests.copies import copy_of
 from tests.findings import assert_outcome, backup_disk
@@ -74,6 +77,7 @@ def shop(runtime: str, store: Store) -> Iterator[Cluster]:
         )
         env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
         store.fault, store.clock_ahead, store.denies_delete = None, timedelta(), False
+        store.locked, store.overwrites = False, []
         again = Cluster.of(load_folder(cluster.project.root))
         try:
             yield again
@@ -186,6 +190,53 @@ def test_offsite_pitr_reads_object_versions_of_emptied_bucket(shop, store, haop)
     assert restored_rows(again, Target(time=early)) == {*range(1, 11)}
     assert restored_rows(again, Target()) == {*range(1, 32)}
     assert sync_offsite(again).offsite_synced_at
+
+
+def download_by_readme(cluster, store, place):
+    steps = re.search(r"(?ms)^    batch=.*?^    done\n", (repository(cluster) / "README.txt").read_text())[0]
+    settings = {
+        "STORE_TYPE": "s3",
+        "STORE_PROVIDER": "Other",
+        "STORE_ENDPOINT": store.url,
+        "STORE_ACCESS_KEY_ID": KEY_ID,
+        "STORE_SECRET_ACCESS_KEY": KEY,
+        "CLOSED_TYPE": "crypt",
+        "CLOSED_REMOTE": f"store:{store_path(cluster)}",
+        "CLOSED_PASSWORD": subprocess.check_output(("rclone", "obscure", "to open it"), text=True).strip(),
+    }
+    environment = {f"RCLONE_CONFIG_{key}": value for key, value in settings.items()}
+    environment |= {"PATH": os.environ["PATH"], "LINE": "closed:"}
+    place.mkdir()
+    subprocess.run(("sh", "-euc", textwrap.dedent(steps)), cwd=place, env=environment, umask=0o022, check=True)
+    return place
+
+
+def test_a_locked_store_restores_the_last_minute_also_without_haop_and_after_junk(shop, store, haop, folder):
+    where, store.locked = ("-C", str(shop.project.root)), True
+    start_offsite(haop, shop)
+    write(shop, 11, 20)
+    await_archived(shop)
+    newest = sync_offsite(shop).offsite_backup
+    write(shop, 21, 21)
+    await_archived(shop)
+    committed, copied = time_between_commits().timestamp(), repository(shop) / "offsite.copied"
+    wait_until(lambda: int(copied.read_text()) > committed, deadline=180, pause=0.5, waiting_for="the next piece")
+    intact = time_between_commits().isoformat()
+    assert rows_by_readme(shop, download_by_readme(shop, store, folder / "store"), [newest], folder) == {*range(1, 22)}
+    assert store.overwrites == []
+
+    lose_all_disks(haop, shop)
+    store.locked = False
+    for name in store.contents(store_path(shop)):
+        store.bucket.Object(name).put(Body=os.urandom(100))
+    done = haop(*where, "backup", "list", "--offsite")
+    assert (done.code, "--store-as-of" in done.err) == (1, True), done
+    assert newest in haop(*where, "backup", "list", "--offsite", "--store-as-of", intact, "--json").out
+    done = haop(*where, "up", "--from-backup", "--store-as-of", intact, "--yes")
+    assert rows(again := Cluster.of(shop.project)) == {*range(1, 22)}, done
+    sync_offsite(again)
+    lines = json.loads(haop(*where, "backup", "list", "--offsite", "--json").out)["lines"]
+    assert [(line["damaged"], bool(line["ranges"])) for line in lines] == [(True, False), (False, True)]
 
 
 def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):

@@ -226,6 +226,31 @@ def test_deletions_are_tried_once_and_never_by_a_rehearsal(machine, store):
     first.assert_wal_is_stored()
 
 
+def test_a_former_history_is_completed_and_expires(machine, store):
+    store.locked = True
+    first = machine().start()
+    first.put(f"wal/{segment(2)}.partial", wal(10))
+    first.put("ended", f"{time.time()}\n")
+    os.renames(first.home.rename(first.folder / "aside"), first.home / "former/7")
+    for name, text in (("system_identifier", 8), ("relatives", 7), ("segment_size", SIZE)):
+        first.put(name, f"{text}\n")
+    first.back_up(SECOND, 1)
+    first.put(f"backups/{SECOND}/PG_VERSION", wal(300_000))  # a plain backup is uploaded in parts
+    former, present = first.start("copy_changes && copy_backups && copy_former").lines()
+    assert (bool(former.repository.ended), {*former.repository.segments}) == (True, {(1, 1), (1, 2)})
+    assert ([each.id for each in present.repository.backups], present.split, store.overwrites) == ([SECOND], False, [])
+    assert not (first.home / "offsite.rival").exists()
+
+    store.locked = False
+    first.put("offsite.expired", "original\n")
+    time.sleep(2)  # longer than HAOP_KEEP
+    first.run("copy_former")
+    for version in store.bucket.object_versions.all():
+        if not version.is_latest:
+            version.delete()
+    assert [each.name for each in first.lines()] == [present.name]
+
+
 def test_a_clone_leaves_the_line_and_does_not_end_it(machine):
     first, clone = machine().start(), machine("clone")
     shutil.copy(first.home / "offsite.line", clone.home)

@@ -113,17 +113,22 @@ def test_repository_readme_restores_an_incremental_chain(shared, folder):
     write(shared, 301, 301)
     await_compressed(shared, compressed_one)
     await_archived(shared)
-    text = (repository(shared) / "README.txt").read_text()
+    assert rows_by_readme(shared, repository(shared), ids, folder) == rows(shared)
+
+
+def rows_by_readme(cluster, place, ids, folder):
+    """Restore the repository at `place` into the folder as its README.txt says, and return the rows."""
+    text = (place / "README.txt").read_text()
     steps = textwrap.dedent(re.search(r"(?ms)^    for id in.*?^    END\n", text)[0])
-    run_as, bindir = support.local(shared).run_as, support.local(shared)._bindir
+    run_as, bindir = support.local(cluster).run_as, support.local(cluster)._bindir
     os.chown(folder, run_as.uid, run_as.gid)
-    environment = {"PATH": f"{bindir}:/usr/bin:/bin", "R": str(repository(shared)), "IDS": " ".join(ids)}
+    environment = {"PATH": f"{bindir}:/usr/bin:/bin", "R": str(place), "IDS": " ".join(ids)}
     how = {"cwd": folder, "env": environment, **({"user": run_as.uid, "group": run_as.gid} if run_as.switches else {})}
     subprocess.run(("sh", "-euc", steps), check=True, **how)
     with subprocess.Popen(("postgres", "-D", "data", "-k", folder, "-h", ""), **how) as server:
         try:
             psql = ("psql", "-XAt", "-h", folder, "-U", "postgres", "-d", "shop", "-c", "TABLE public.ledger")
-            environment["PGPASSWORD"] = shared.secrets.postgres_password
+            environment["PGPASSWORD"] = cluster.secrets.postgres_password
             found = wait_until(
                 lambda: subprocess.run(psql, capture_output=True, text=True, check=False, **how).stdout,
                 deadline=60,
@@ -132,7 +137,7 @@ def test_repository_readme_restores_an_incremental_chain(shared, folder):
             )
         finally:
             server.terminate()
-    assert {*map(int, found.split())} == rows(shared)
+    return {*map(int, found.split())}
 
 
 def test_recovery_ignores_current_settings(shared):

@@ -14,7 +14,8 @@ from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import snapshots, support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.support import second_project
+from tests.backup.support import await_archived, cleaned_up, second_project, time_between_commits
+from tests.backup.test_offsite import sync_offsite
 from tests.compose import stacks
 from tests.compose.application import Stack
 from tests.compose.stacks import docker
@@ -267,6 +268,41 @@ def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
 
         CURRENT.run(project, "up", "--from-backup", "--yes", code=baseline_exit_code(project))
         assert rows(project) == [*range(1, 11)]
+
+
+def test_a_store_that_the_last_release_began_restores_to_a_time_on_each_side():
+    if not shutil.which("rclone"):
+        (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
+    with Store("127.0.0.1").running() as store, released(LAST) as old, project_of(old, "local") as project:
+        start(old, project)
+        write(old, project, 1, 10)
+        times = {10: time_between_commits()}
+        write(old, project, 11, 20)
+        append(project / "haop.toml", f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"')
+        append(project / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
+        old.run(project, "up", "--yes", code=baseline_exit_code(project))
+        notes = [project.with_name("backups") / name for name in ("offsite.copied", "offsite.backups")]
+        wait_until(
+            lambda: all(note.exists() and note.read_text().strip() for note in notes),
+            deadline=180,
+            pause=0.2,
+            waiting_for="the copy",
+        )
+
+        CURRENT.run(project, "up", "--yes", code=baseline_exit_code(project))
+        store.locked = True
+        write(CURRENT, project, 21, 30)
+        times[30] = time_between_commits()
+        write(CURRENT, project, 31, 40)
+        await_archived(cluster := Cluster.of(load(project)))
+        sync_offsite(cluster)
+        assert [each["line"] for each in CURRENT.json(project, "backup", "list", "--offsite")["lines"]] == ["original"]
+        CURRENT.run(project, "down")
+        for last, moment in times.items():
+            place, port = project.with_name(f"{project.name}-{last}"), f"--first-port={support.free_ports(2)}"
+            CURRENT.run(project, "copy", str(place), "--offsite", "--to-time", moment.isoformat(), port)
+            with cleaned_up(place):
+                assert rows(place) == [*range(1, last + 1)]
 
 
 def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
