@@ -76,7 +76,8 @@ upload_plain() {  # an archive of an earlier attempt may be incomplete
     outdate_listing backups
     # At most 10,000 parts. Only an upload in parts has the checksum that object lock requires, if its source is a pipe.
     { tar -C "$repository/backups" -cz "$id" && touch "$state/whole"; } |
-        rclone rcat --s3-upload-cutoff 0 --s3-chunk-size "$(awk -v kib="$kib" 'BEGIN { print int(kib / 1024 / 9000) + 32 }')M" "${here}backups/$object" || return 1
+        rclone rcat --s3-no-head-object --s3-upload-cutoff 0 \
+            --s3-chunk-size "$(awk -v kib="$kib" 'BEGIN { print int(kib / 1024 / 9000) + 32 }')M" "${here}backups/$object" || return 1
     if [ ! -f "$state/whole" ]; then
         echo "ERROR : backup $id cannot be read" >&2
         return 1
@@ -89,7 +90,7 @@ copy_metadata() {  # $state/metadata has the stored objects, to compare with
     if [ ! -d "$state/metadata" ]; then
         mkdir "$state/metadata"
         # An object that cannot be read gets a revision.
-        cut -d ' ' -f 2 "$state/metadata.stored" | rclone copy "$here" "$state/metadata" --max-depth 1 --files-from-raw - 2>/dev/null || true
+        cut -d ' ' -f 2 "$state/metadata.stored" | rclone copy "$here" "$state/metadata" --s3-no-head-object --files-from-raw - 2>/dev/null || true
     fi
     for name in $(echo "$metadata" | tr '|' ' '); do
         if [ ! -f "$repository/$name" ] || [ -L "$repository/$name" ]; then continue; fi

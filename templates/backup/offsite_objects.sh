@@ -55,5 +55,5 @@ withdraw() {  # a folder; reads the names of stored files
 upload_folder() {  # a folder, its path in the store, options
     # A repeated request may write an object twice. But without retries of its parts, a large file might never arrive.
     if [ "$(find "$1" -type f -size +204800k | head -n 1)" ]; then attempts=3; else attempts=1; fi
-    rclone copy "$@" --size-only --use-server-modtime --s3-no-head --transfers 1 --low-level-retries "$attempts" </dev/null
+    rclone copy "$@" --size-only --use-server-modtime --s3-no-head --s3-no-head-object --transfers 1 --low-level-retries "$attempts" </dev/null
 }

@@ -38,7 +38,8 @@ delete_objects() (  # a folder of the store, the least age in seconds, a filter 
     sort -k 3 "$work/found" | cut -d ' ' -f 1 >"$work/names"
     if [ ! -s "$work/names" ]; then return; fi
     # The oldest object goes first and alone: a store that refuses is asked once, and not for each object.
-    if { rclone deletefile "$1$(head -n 1 "$work/names")" && rclone delete "$1" --disable ListR --files-from-raw "$work/names"; } </dev/null 2>"$work/errors"; then
+    if { rclone deletefile "$1$(head -n 1 "$work/names")" &&
+        rclone delete "$1" --s3-no-head-object --disable ListR --files-from-raw "$work/names"; } </dev/null 2>"$work/errors"; then
         rm -f "$refusal"
     elif grep -qiE 'denied|forbidden|locked|status ?code: 40[1359]' "$work/errors"; then
         if [ ! -f "$refusal" ]; then

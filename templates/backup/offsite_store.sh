@@ -6,7 +6,8 @@ connect() {
     if ! type rclone >/dev/null 2>&1; then refuse 'rclone is missing: install its package'; fi
     if [ "${HAOP_SFTP:-}" ]; then connect_sftp; else connect_s3; fi
     RCLONE_CONFIG_CLOSED_PASSWORD=$(rclone --config /notfound obscure - <"$HAOP_SECRETS/password")
-    export RCLONE_CONFIG=/notfound RCLONE_CONFIG_CLOSED_PASSWORD RCLONE_CONFIG_CLOSED_TYPE=crypt RCLONE_CONFIG_CLOSED_REMOTE="store:$HAOP_STORE"
+    # The slash, like --s3-no-head-object, keeps rclone from asking whether a folder is a file: SeaweedFS with versions says yes.
+    export RCLONE_CONFIG=/notfound RCLONE_CONFIG_CLOSED_PASSWORD RCLONE_CONFIG_CLOSED_TYPE=crypt RCLONE_CONFIG_CLOSED_REMOTE="store:$HAOP_STORE/"
     if [ "$HAOP_LIMIT" != 0 ]; then export RCLONE_BWLIMIT="$HAOP_LIMIT:off"; fi  # of uploads
     export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=3 RCLONE_CONTIMEOUT=10s RCLONE_TIMEOUT=60s
     export RCLONE_LOG_LEVEL=NOTICE  # since 1.68 that is the level at which rclone logs its errors
