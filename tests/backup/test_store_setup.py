@@ -4,10 +4,13 @@ import shutil
 
 import pytest
 
-from haop.backup.store import recovery_file
+from haop.backup import commands
+from haop.backup.store import recovery_file, setup
 from haop.backup.store.access import VARIABLES
 from haop.cluster import Cluster
+from haop.errors import HaopError
 from haop.project import load
+from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
@@ -59,7 +62,7 @@ def test_refusal_leaves_no_project_and_no_object(haop, init, store, folder, monk
     assert ([*folder.iterdir()], [each.key for each in store.bucket.objects.all()]) == ([], ["photos/cat.jpg"])
 
 
-def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, store, folder, monkeypatch):
+def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, store, folder, monkeypatch, *, caplog):
     store.denies_delete = True
     assert "refuses deletions" in init("abandoned").out
     done, root = init("shop"), folder / "shop"
@@ -68,7 +71,8 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
     assert (done.out.split()[-1], file.stat().st_mode & 0o777) == (str(file), 0o600)
     assert kept["OFFSITE_PASSWORD"] not in done.out + done.err
     try:
-        assert "recovery file" not in haop("-C", "shop", "up").err
+        assert haop("-C", "shop", "up").code == 0
+        assert "recovery file" not in caplog.text
         wait_until((folder / "shop-b/offsite.copied").exists, deadline=90, waiting_for="the first upload")
         assert_refused(init("other"), "OFFSITE_PASSWORD is not set")
         assert_refused(init("other", str(file)), "backups of another database", "haop restore --from")
@@ -77,10 +81,20 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
 
         config = (root / "haop.toml").read_text().replace("include_configuration = true", "")
         (root / "haop.toml").write_text(config.replace(URL, f"{URL}2"))
-        assert "new recovery file" in haop("-C", "shop", "up", "--yes").err
+        haop("-C", "shop", "up", "--yes")
+        assert "new recovery file" in caplog.text
         assert "offsite-data-only" in haop("-C", "shop", "status", "--json").out
         assert recovery_file.read(file) == kept | {"OFFSITE_STORE": f"{URL}2"}
         assert [*map(recovery_file.read, root.glob(".haop/former-stores/*"))] == [kept]
+
+        cluster = Cluster.of(load(root))
+        cluster.runtime.stop("offsite")
+        store.fault = 500
+        cluster.runtime.start(cluster.sidecar("offsite"))
+        wait_until(lambda: commands.health(cluster).offsite_error, deadline=90, pause=1, waiting_for="the error")
+        monkeypatch.setattr(setup, "_FIRST_COPY_SECONDS", 0)
+        with pytest.raises(HaopError, match="the offsite copy does not"):
+            setup.await_first_copy(cluster, NO_PROGRESS)
     finally:
         support.destroy(Cluster.of(load(root)))
 

@@ -19,6 +19,7 @@ from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.hint import Hint
 from haop.operations import render
 from haop.operations.apply import save_edits
+from haop.operations.sidecar_restart import restart_sidecars
 from haop.project import CONFIG, Edit, Project, toml_text
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
@@ -100,6 +101,8 @@ def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
         HaopError: the service copies nothing.
     """
     store = OffsiteStore.of(cluster)
+    if _failure(cluster):  # the store has just passed its test, but the service may pause for minutes
+        restart_sidecars(cluster, [Offsite.name], progress)
     with progress.step("copy a backup to the offsite store") as report:
 
         def has_backup() -> bool:
@@ -114,13 +117,19 @@ def await_first_copy(cluster: Cluster, progress: Progress) -> bool:
         try:
             return wait_until(has_backup, deadline=_FIRST_COPY_SECONDS, pause=1, waiting_for="the offsite copy")
         except DeadlineExceeded:
-            problem = commands.health(cluster).offsite_error
-        if (problem and not problem.endswith("left to copy")) or not store.lineages():
+            problem = _failure(cluster)
+        if problem or not store.lineages():
             raise HaopError(
                 f"the database and its backups work, but the offsite copy does not: {problem or 'the store is empty'}",
                 hint="see why: haop logs --node offsite; then repeat this command",
             )
     return False
+
+
+def _failure(cluster: Cluster) -> str | None:
+    """Return the offsite service's present error. The service reports a backlog of WAL in the same way."""
+    error = commands.health(cluster).offsite_error
+    return None if error and error.endswith("left to copy") else error
 
 
 def _can_restore(store: OffsiteStore, lineage: Lineage, backup: str) -> bool:
