@@ -47,10 +47,13 @@ def test_file_is_read_as_editors_save_it(access, tmp_path, encoding, newline):
     assert "hush" not in repr(access(URL))
 
 
-def test_environment_overrides_the_file(access, tmp_path, monkeypatch):
+def test_environment_overrides_the_file_of_its_own_store(access, tmp_path, monkeypatch, capsys):
     (tmp_path / "recovery.env").write_text(TEXT)
     monkeypatch.setenv("OFFSITE_KEY", "new")
     assert access(URL).variables == VALUES | {"OFFSITE_KEY": "new"}
+    assert capsys.readouterr().err.endswith("values: OFFSITE_KEY\n")
+    monkeypatch.setenv("OFFSITE_STORE", "s3://backups/other")
+    assert access("recovery.env").variables == VALUES
 
 
 def test_two_different_files_are_refused(access, tmp_path):

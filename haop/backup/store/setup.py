@@ -10,7 +10,7 @@ from pathlib import Path
 from haop.backup import commands
 from haop.backup.config import Offsite
 from haop.backup.repository import Lineage
-from haop.backup.service import OffsiteStore, concise_errors
+from haop.backup.service import OffsiteStore
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_sftp
 from haop.backup.store.client import StoreClient
@@ -136,10 +136,7 @@ def _can_restore(store: OffsiteStore, lineage: Lineage, backup: str) -> bool:
     """Return whether a lineage has the backup with this ID, and the configuration if the cluster uploads one."""
     if not any(each.id == backup for each in lineage.repository.backups):
         return False
-    if store.cluster.project.spec.hosts:
-        return True
-    with concise_errors():
-        return store.cluster.runtime.run_script(store.service, "configuration", lineage.name).strip() not in {"", "{}"}
+    return bool(store.cluster.project.spec.hosts or store.configuration(lineage))
 
 
 def _client(access: StoreAccess, owner: Owner) -> StoreClient:

@@ -22,6 +22,7 @@ from haop.backup.store.access import (
     StoreAccess,
     checked_url,
     is_sftp,
+    normalised_url,
 )
 from haop.cli.dialogue import Terminal
 from haop.cluster import command_lock
@@ -57,8 +58,7 @@ def access(
     else:
         stored = _read_named_file(text, folder, option)
         url = checked_url(stored[STORE], f"{STORE} of {text}")
-    given = {name: os.environ[name] for name in VARIABLES if os.environ.get(name)}
-    values = {**(stored or _reusable(of_project or {}, url)), **given, STORE: url}
+    values = _with_environment(stored or _reusable(of_project or {}, url), url)
     required = (HOST_KEY if is_sftp(url) else KEY_ID, KEY, *([PASSWORD] if needs_password else []))
     if missing := [name for name in required if name not in values]:
         if not (may_ask and sys.stdin.isatty() and sys.stderr.isatty()):
@@ -87,6 +87,18 @@ def _reusable(of_project: Mapping[str, str], url: str) -> Mapping[str, str]:
     if urlsplit(of_project.get(STORE, url))[:2] == urlsplit(url)[:2]:
         return of_project
     return {name: value for name, value in of_project.items() if name == PASSWORD}
+
+
+def _with_environment(stored: Mapping[str, str], url: str) -> dict[str, str]:
+    """Return the stored variables with those of the environment, unless these belong to another store."""
+    given = {name: os.environ[name] for name in VARIABLES if os.environ.get(name)}
+    if normalised_url(given.pop(STORE, url)) != url:
+        message = f"the environment's OFFSITE_ variables are ignored: its {STORE} is another store"
+        Terminal().warn(message, f"to use them: unset {STORE}")
+        given = {}
+    if stored and (names := [name for name, value in given.items() if value != stored.get(name)]):
+        Terminal().remark(f"from the environment, in place of the file's values: {', '.join(names)}")
+    return {**stored, **given, STORE: url}
 
 
 def _missing_error(values: Mapping[str, str], missing: list[str], option: str) -> Refused:
