@@ -132,7 +132,7 @@ def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, A
     if cluster.project.spec.rehearsal and (later := _later_writes(cluster, operator)):
         operator.warn(
             f"this database lacks what another machine has written since the restore: {'; '.join(later)}",
-            f"to get those writes, {plan.END_REHEARSAL}; then: haop restore --from",
+            f"to get those writes, {plan.END_REHEARSAL}; then: haop restore --from URL",
         )
         operator.confirm("Make it production without those writes?")
     was_rehearsal, cluster = cluster.project.spec.rehearsal, cluster.edited(_rehearsal(False))  # noqa: FBT003 - the key's value

@@ -195,7 +195,7 @@ def _taken_error(root: Path) -> Refused:
         "to restore with the store's files, move that folder away",
         "up",
     )
-    return Refused(f"{root} has a project of haop already", hint=hint)
+    return Refused(f"{root} is a project already", hint=hint)
 
 
 def _require_unused_name(name: str) -> None:

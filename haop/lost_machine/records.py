@@ -1,4 +1,4 @@
-"""What `haop restore --from` stores."""
+"""What `haop restore --from URL` stores."""
 
 from dataclasses import dataclass
 
@@ -16,12 +16,12 @@ class StoreRestore:
 
 
 STORE_RESTORE = Record(
-    "restore-from.json", StoreRestore, about="The `haop restore --from` that has begun.", location=Location.PROJECT
+    "restore-from.json", StoreRestore, about="The `haop restore --from URL` that has begun.", location=Location.PROJECT
 )
 REPLACED_CONFIG = Record(
     "haop.toml.from-folder",
     bytes,
-    about="A checkout's `haop.toml` that `haop restore --from` has replaced with the store's.",
+    about="A checkout's `haop.toml` that `haop restore --from URL` has replaced with the store's.",
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,
     secret=True,

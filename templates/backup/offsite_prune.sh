@@ -43,7 +43,7 @@ delete_objects() (  # a folder of the store, the least age in seconds, a filter 
         rm -f "$refusal"
     elif grep -qiE 'denied|forbidden|locked|status ?code: 40[1359]' "$work/errors"; then
         if [ ! -f "$refusal" ]; then
-            log_line WARNING 'the store refuses deletions: copying works, but expired backups and WAL stay there. haop tries again once a week'
+            log_line WARNING 'the store refuses deletions: copying works, but expired backups and WAL stay there. the next attempt is in a week'
         fi
         repository=${refusal%/*} write_status undeletable "$(date +%s)"
     else
