@@ -490,18 +490,21 @@ def active_lineages(lineages: Sequence[Lineage]) -> Sequence[Lineage]:
     """Return the lineages (each the backups and WAL of one cluster) that have not ended, and so may be production's.
 
     A lineage has ended if an upgrade has set it aside, or if another was created after its last write. A rehearsal
-    and a lineage that has split off replace no other. If all have ended, the last one is returned.
+    and a lineage that has split off replace no other. If all others have ended, the last of those is returned, too.
     """
-    return [
+    replacing = [lineage for lineage in lineages if not (lineage.rehearsal or lineage.split)]
+    active = [
         lineage
         for lineage in lineages
         if not lineage.repository.ended
         and not any(
             other is not lineage and other.restored_at and other.restored_at >= (lineage.last_write or _NEVER)
-            for other in lineages
-            if not (other.rehearsal or other.split)
+            for other in replacing
         )
-    ] or lineages[-1:]
+    ]
+    if not active:
+        return lineages[-1:]
+    return active if any(lineage in replacing for lineage in active) else [*replacing[-1:], *active]
 
 
 def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tuple[int, int], Segment]:

@@ -25,7 +25,13 @@ await_repository() {
 }
 
 copy_changes() {
-    copy_wal && copy_metadata && watch_other_writers || return 1
+    copy_wal || return 1
+    if ! { verify_content && copy_metadata && watch_other_writers; }; then
+        # While WAL can be written, which the next attempt tests, the pause stays at about a minute.
+        rm -f "$state/announced"
+        failures=4
+        return 1
+    fi
     write_status copied "$copied_until" || true
     rm -f "$repository/offsite.failed-copy_wal"  # before format 10
     if [ -f "$state/awaits_wal" ]; then rm -f "$state/awaits_wal" "$state/paused.copy_backups"; fi

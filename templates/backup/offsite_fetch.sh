@@ -49,10 +49,18 @@ find_objects() {
     export RCLONE_CONFIG_STORE_VERSIONS=true
     if [ "${HAOP_SFTP:-}${store_time:-}" ] || ! list_everything >"$state/all" 2>"$state/errors"; then  # not every store or key allows it
         unset RCLONE_CONFIG_STORE_VERSIONS
-        list_everything >"$state/all" 2>"$state/errors" || refuse_unreadable
+        list_everything >"$state/all" 2>"$state/errors" || list_without_later_objects || refuse_unreadable
     fi
-    grep -aE '^[A-Za-z0-9][A-Za-z0-9._/~-]* -?[0-9]+ ' "$state/all" >"$state/decrypted" || require_empty_store
+    grep -aE '^[A-Za-z0-9][A-Za-z0-9._/~-]* -?[0-9]+ ' "$state/all" >"$state/decrypted" || [ "${stored_before:-}" ] || require_empty_store
     choose_objects <"$state/decrypted" | sort | with_partial_segments | sort >"$state/objects"
+}
+
+# A store without versions may forbid overwrites instead. An intruder can then only add objects, such as empty revisions.
+list_without_later_objects() {
+    if [ -z "${store_time:-}" ] || ! grep -q NotImplemented "$state/errors"; then return 1; fi
+    unset RCLONE_CONFIG_STORE_VERSION_AT
+    stored_before=$store_time
+    list_everything >"$state/all" 2>"$state/errors"
 }
 
 list_everything() {  # the journals first: a cluster that still runs uploads a segment before the pieces of the next one

@@ -16,7 +16,7 @@ copy_former() {  # uploads what the store lacks of each, once; and deletes the p
 finish_line() {  # the folder of a former history; changes the variables of its shell
     repository=$1 state=$state/former
     rm -rf "$state" && mkdir "$state" || return 1
-    choose_line && copy_wal && copy_backups && write_status finished "$(date +%s)" || return 1
+    choose_line && copy_wal && copy_metadata && copy_backups && write_status finished "$(date +%s)" || return 1
     log_line LOG "the line $line has all backups and WAL of the former history ${1##*/}"
 }
 

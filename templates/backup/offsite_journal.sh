@@ -100,6 +100,7 @@ join_pieces() {  # a folder with the pieces of one segment, the .gz file to make
         truncate -s "${offset%.gz}" "$state/joined" && gzip -dc "$piece" >>"$state/joined" || return 1
     done
     mkdir -p "${2%/*}"
-    truncate -s "$(od -An -tu4 -j 32 -N 4 "$state/joined" | tr -d ' ')" "$state/joined" &&  # xlp_seg_size
-        gzip -1 <"$state/joined" >"$2" && touch -r "$piece" "$2"
+    # xlp_seg_size of the first page. A missing piece leaves zeros before further WAL, which a restore reports as damage.
+    size=$(od -An -tu4 -j 32 -N 4 "$state/joined" | tr -d ' ')
+    truncate -s "$((size > 0 ? size : 16777216))" "$state/joined" && gzip -1 <"$state/joined" >"$2" && touch -r "$piece" "$2"
 }

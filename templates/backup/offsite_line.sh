@@ -46,6 +46,8 @@ read_token() {  # sets found, the line's last token, if it has a journal; also b
     read -r batch entries _ found <<ENTRY
 $found
 ENTRY
+    # If entries were deleted, the next one ends the batch.
+    if [ "$(wc -l <"$state/journal")" -lt "${entries:-0}" ] && [ "$entries" -lt "$batch_size" ]; then entries=$((batch_size - 1)); fi
 }
 
 is_taken() {  # whether the line, with the token that was found there, is another cluster's
@@ -76,11 +78,13 @@ LINE
     rm -f "$repository/offsite.restored"
     write_entry || return 1
     if ! is_stored . system_identifier; then store_file "$repository/system_identifier" . system_identifier || return 1; fi
-    copy_metadata && find_first_needed
+    touch "$state/sound"
+    find_first_needed
 }
 
 begin_line() {
-    if grep -qsx split "$repository/offsite.restored" || { [ ! -f "$repository/offsite.restored" ] && [ "$token" ] && is_taken; }; then origin='split'; fi
+    if grep -qsx split "$repository/offsite.restored" ||
+        { [ ! -f "$repository/offsite.restored" ] && [ "$token" ] && { is_taken || [ "$writer" = damaged ]; }; }; then origin='split'; fi
     # A former history that is copied late must not look newer than the present one.
     born=$(grep -soE '^[0-9]{1,10}' "$repository/ended" | head -n 1) found='' batch=''
     born=${born:-$(date +%s)}
@@ -101,6 +105,17 @@ verify_line() {  # before uploads; fails if another cluster has written to the l
         return 1
     fi
     token=$found
+}
+
+verify_content() {  # every three hours; a listing does not show that objects were overwritten
+    if is_recent "$state/sound" 180; then return; fi
+    writer=$(read_object "${here}writer") || return 1
+    if [ "${writer:-damaged}" = damaged ]; then
+        : >"$state/lost"
+        echo "ERROR : objects of the line $line were overwritten or deleted, and are copied again: is the store's key stolen?" >&2
+        return 1
+    fi
+    touch "$state/sound"
 }
 
 # Looks for other clusters that have written to the store since this cluster's line started. Each look is one request, in turn

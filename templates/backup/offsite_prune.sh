@@ -38,9 +38,13 @@ delete_objects() (  # a folder of the store, the least age in seconds, a filter 
     sort -k 3 "$work/found" | cut -d ' ' -f 1 >"$work/names"
     if [ ! -s "$work/names" ]; then return; fi
     # The oldest object goes first and alone: a store that refuses is asked once, and not for each object.
-    if { rclone deletefile "$1$(head -n 1 "$work/names")" &&
-        rclone delete "$1" --s3-no-head-object --disable ListR --files-from-raw "$work/names"; } </dev/null 2>"$work/errors"; then
+    if rclone deletefile "$1$(head -n 1 "$work/names")" </dev/null 2>"$work/errors"; then
         rm -f "$refusal"
+        # A lock may still hold the younger objects: they wait for another day.
+        split -l 100 -a 4 "$work/names" "$work/part."
+        for part in "$work"/part.*; do
+            rclone delete "$1" --s3-no-head-object --disable ListR --files-from-raw "$part" </dev/null 2>/dev/null || break
+        done
     elif grep -qiE 'denied|forbidden|locked|status ?code: 40[1359]' "$work/errors"; then
         if [ ! -f "$refusal" ]; then
             log_line WARNING 'the store refuses deletions: copying works, but expired backups and WAL stay there. the next attempt is in a week'

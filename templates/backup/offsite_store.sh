@@ -52,7 +52,7 @@ list_store() {  # options and a folder of the store, which may not exist yet
 }
 
 list_objects() {  # as list_store: prints NAME SIZE DATE TIME, in UTC. Enters no folder that a filter excludes
-    list_store --files-only --disable ListR --use-server-modtime --format pst --separator ' ' "$@"
+    list_store --files-only --disable ListR --use-server-modtime --format pst --separator ' ' ${stored_before:+--min-age "$stored_before"} "$@"
 }
 
 upload() {  # a file, an unused path in the store; atomic. With S3 it is one request: a retry could write the object twice
@@ -67,8 +67,8 @@ has_met_damage() {  # a file with rclone's log: whether an object's name decrypt
     grep -qE 'not an encrypted file|too short to be encrypted|failed to authenticate decrypted|truncated block header' "$1"
 }
 
-read_object() {  # its path: prints its content, or "damaged"
-    if rclone cat "$1" </dev/null 2>"$state/read.errors"; then return; fi
+read_object() {  # its path: prints its content, or "damaged"; nothing if it is missing
+    if rclone cat "$1" </dev/null 2>"$state/read.errors" || [ "$?" -eq 3 ]; then return; fi
     if has_met_damage "$state/read.errors"; then echo damaged; return; fi
     cat "$state/read.errors" >&2
     return 1

@@ -37,7 +37,7 @@ find_new_wal() {  # sets segment, the partial one, and offset, of its new bytes;
         local_wal -size +0 >"$state/wal.here"
         segment=$(grep -v history "$state/wal.here" | tail -n 1 | sed -n 's/[.]partial$//p') offset=''
         : >"$state/partial"
-        if [ -z "$segment" ] || [ -f "$repository/wal/$segment.partial.gz" ]; then segment=''; fi
+        if [ ! -f "$repository/wal/$segment.partial" ] && [ -f "$repository/wal/$segment.partial.gz" ]; then segment=''; fi
         if [ -z "$segment" ] || find_new_bytes "$repository/wal/$segment.partial" 2>/dev/null; then
             list_due_wal
             return
@@ -104,7 +104,7 @@ withdraw_lost_wal() {
     { local_wal | grep -v history | sed 's/^/here /'; sed 's/^/moved /' "$going"; stored_files wal | sort -r | sed 's/^/stored /'; } | awk '
         { segment = substr($2, 1, 24) }
         $1 == "here" { here[segment] = 1; timeline = substr($2, 1, 8) }
-        $1 == "moved" && (segment in here || substr($2, 1, 8) "" >= timeline "") { lost[segment] = 1 }
+        $1 == "moved" && timeline != "" && (segment in here || substr($2, 1, 8) "" >= timeline "") { lost[segment] = 1 }
         $1 == "stored" && segment in lost { print $2 }' | withdraw wal && rm -f "$going"
 }
 

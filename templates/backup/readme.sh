@@ -45,7 +45,7 @@ To make such a folder of the offsite store, give rclone a remote "closed" of the
 OFFSITE_PASSWORD as its password. Set LINE to "closed:", or for a later line of "rclone lsf closed:lines" to "closed:lines/NAME/".
 Then run these commands in an empty folder, which becomes R. NAME~000001 replaces NAME, and journal/ has the newest WAL, in pieces.
 
-    batch=$(rclone lsf "${LINE}journal" | sort | tail -n 1)
+    batch=$(rclone lsf -R --files-only --exclude '*.part' "${LINE}journal" | sort | tail -n 1 | cut -d / -f 1)
     rclone copy "${LINE}journal/$batch" journal
     rclone copy "$LINE" . --exclude '/{journal,lines}/**'
     mkdir -p wal

@@ -24,7 +24,7 @@ class Store:
     """The S3 server.
 
     `fault` is an HTTP status to return, `clock_ahead` the clock skew; `denies_delete` refuses DELETE requests.
-    `locked` also refuses overwrites, as Cloudflare R2's lock does, and uploads without a checksum, as Amazon's does.
+    `locked` also refuses overwrites and lists no versions, like Cloudflare R2, and requires checksums, like Amazon.
     The next `lost_answers` uploads are stored, but answered with an error.
     """
 
@@ -50,6 +50,8 @@ class Store:
             refusal = "403 AccessDenied"
         if self.locked and method == "PUT" and "HTTP_CONTENT_MD5" not in environ:
             refusal = "400 InvalidRequest"
+        if self.locked and "versions" in query:
+            refusal = "501 NotImplemented"
         if writes and path in self._written:
             self.overwrites.append(path)
             refusal = "409 ObjectLockedByBucketPolicy" if self.locked else refusal

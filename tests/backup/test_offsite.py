@@ -233,7 +233,8 @@ def test_a_locked_store_restores_the_last_minute_also_without_haop_and_after_jun
     assert (done.code, "--store-as-of" in done.err) == (1, True), done
     assert newest in haop(*where, "backup", "list", "--offsite", "--store-as-of", intact, "--json").out
     done = haop(*where, "up", "--from-backup", "--store-as-of", intact, "--yes")
-    assert rows(again := Cluster.of(shop.project)) == {*range(1, 22)}, done
+    again = Cluster.of(shop.project)
+    assert rows(again) == {*range(1, 22)}, done
     sync_offsite(again)
     lines = json.loads(haop(*where, "backup", "list", "--offsite", "--json").out)["lines"]
     assert [(line["damaged"], bool(line["ranges"])) for line in lines] == [(True, False), (False, True)]

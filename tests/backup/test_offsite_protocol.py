@@ -22,7 +22,9 @@ HEADER = struct.pack("=H30xI", 0xD116, SIZE)  # of a segment's first page
 FIRST, SECOND = "20260101T000000Z", "20260102T000000Z"
 STEPS = """
 mkdir "$state"; connect; said= failing=0
-while read -r step <&3; do begun=$(date +%s); if eval "$step" >>log 2>&1 </dev/null; then echo ok; else echo; fi; done 3<&0
+while read -r step <&3; do
+    begun=$(date +%s); if eval "$step" >>log 2>&1 </dev/null; then echo ok; else echo; fi
+done 3<&0
 """
 
 
@@ -129,7 +131,7 @@ def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store):
     first, partial, content = machine(), f"wal/{segment(2)}.partial", wal(300_000)
     first.put(partial, content[:100_000])
     first.put("points", "0/200010 1 one 1\n")
-    first.start("copy_wal && copy_backups && copy_wal")
+    first.start()
     assert methods(store, first, "copy_wal && copy_backups && copy_metadata") == []
 
     first.put(partial, content[:101_000])
@@ -187,7 +189,7 @@ def test_older_wal_and_backups_do_not_delay_new_wal(machine, store):
     first.put(f"wal/{segment(2)}", wal(10))
     first.back_up(SECOND, 3)
     first.put(f"wal/{segment(4)}.partial", wal(10))
-    first.start("copy_wal")
+    first.start("copy_changes")
     assert {*first.lines()[0].repository.segments} == {(1, 3), (1, 4)}
     store.lost_answers = 1
     first.run("! copy_backups && copy_backups")
@@ -196,7 +198,7 @@ def test_older_wal_and_backups_do_not_delay_new_wal(machine, store):
 
 
 def test_deletions_are_tried_once_and_never_by_a_rehearsal(machine, store):
-    first = machine().start("batch_size=1 && copy_wal && copy_backups")
+    first = machine().start("batch_size=1 && copy_changes && copy_backups")
     first.put(f"wal/{segment(3)}.partial", wal(10))
     first.run('copy_wal && rm "$state/announced" && copy_wal && batch_size=360')
     first.back_up(SECOND, 2)
@@ -296,9 +298,33 @@ def test_overwritten_objects_are_read_as_of_an_earlier_time(machine, store):
         each.put(Body=b"junk")
     assert "--store-as-of" in first.read("list", code=78)
     first.assert_wal_is_stored("at", before)
+    first.run('touch -d @1000 "$state/sound" && ! copy_changes && test -f "$state/lost"')
     damaged, new = first.start().lines()
-    assert (damaged.damaged, new.damaged) == (True, False)
+    assert (damaged.damaged, new.damaged, new.split) == (True, False, True)
     first.assert_wal_is_stored(line=new.name)
+
+
+def test_a_locked_store_without_versions_is_read_without_later_objects(machine, store):
+    store.locked = True
+    first = machine().start("copy_wal")
+    before = datetime.now(UTC).isoformat()
+    time.sleep(1)  # the store's times are whole seconds
+    first.run("stored_files wal | withdraw wal")
+    first.assert_wal_is_stored("at", before)
+
+
+def test_a_deleted_piece_is_replaced(machine, store):
+    first, partial, content = machine(), f"wal/{segment(2)}.partial", wal(1000)
+    first.put(partial, content[:200])
+    first.put(f"{partial}.gz", "left by a killed backup service")
+    first.start("copy_wal")
+    piece = store.requests[-1][1].partition("?")[0].removeprefix(f"/{BUCKET}/")
+    (first.home / f"{partial}.gz").unlink()
+    for length in (400, 600, 800):
+        first.put(partial, content[:length])
+        first.run("copy_wal")
+        store.bucket.object_versions.filter(Prefix=piece).delete()
+    first.assert_wal_is_stored()
 
 
 def test_each_reason_for_an_unreadable_store_is_named(machine, store):

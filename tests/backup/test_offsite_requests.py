@@ -16,7 +16,7 @@ from tests.backup.test_offsite import start_offsite, store, sync_offsite  # noqa
 
 PERIODS = 144  # of ten minutes in a day
 HOURLY = 24 * 3  # an idle cluster lists its journal, writes an entry, and later deletes that
-DAILY = 100  # listings, a nightly backup and pruning: test_offsite_protocol.py counts them
+DAILY = 100 + 8 * 3  # listings, a nightly backup and pruning (see test_offsite_protocol.py); reads of "writer"
 
 
 @contextmanager

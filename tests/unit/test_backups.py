@@ -224,9 +224,9 @@ def test_a_backup_whose_own_wal_is_incomplete_is_useless():
     assert choose(found, chosen, used, wal_run(found, chosen.history, used.start), Scan(end=used.start)) is None
 
 
-def line(name, restored_at, alive, **kind):
+def line(name, restored_at, alive, ended=None, **kind):
     restored_at, alive = (hour and NOW + timedelta(hours=hour) for hour in (restored_at, alive))
-    return Lineage(name=name, repository=Repository(), restored_at=restored_at, last_write=alive, **kind)
+    return Lineage(name=name, repository=Repository(ended=ended), restored_at=restored_at, last_write=alive, **kind)
 
 
 @pytest.mark.parametrize(
@@ -235,6 +235,7 @@ def line(name, restored_at, alive, **kind):
         ([line("first", None, 5), line("recovery", 6, 9)], ["recovery"]),
         ([line("returned", None, 9), line("recovery", 6, 7)], ["returned", "recovery"]),
         ([line("idle", None, 5), line("rehearsal", 6, 9, rehearsal=True)], ["idle", "rehearsal"]),
+        ([line("upgraded", None, 8, NOW), line("rehearsal", 6, 7, rehearsal=True)], ["upgraded", "rehearsal"]),
         ([line("first", None, 5), line("clone", 6, 9, split=True)], ["first", "clone"]),
         ([line("first", None, 8), line("rehearsal", 6, 7, rehearsal=True), line("recovery", 9, 10)], ["recovery"]),
     ],
