@@ -220,7 +220,7 @@ class Offsite(Sidecar):
             store=sftp["path"].removeprefix("/~/") if sftp else store.removeprefix("s3://"),
             sftp=f"{sftp['user']} {sftp['host']} {sftp['port'] or 22}" if sftp else "",
             host_keys=_host_keys(pinned, sftp["host"], sftp["port"] or "22") if sftp else (),
-            endpoint=table.matching("endpoint", _URL, "the URL of the store") or "",
+            endpoint=table.matching("endpoint", _URL, "an address that begins with https:// or http://") or "",
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
             include_configuration=table.flag("include_configuration", default=False),

@@ -32,11 +32,13 @@ require_empty_store() {  # after a listing without any object: the password or t
     status=0
     rclone lsf --files-only --max-depth 2 --exclude '/haop-probe-*' "store:$HAOP_STORE/" </dev/null >"$state/raw" 2>"$state/errors" || status=$?
     if [ "$status" -eq 3 ]; then
-        if [ -z "${HAOP_SFTP:-}" ]; then refuse "the bucket ${HAOP_STORE%%/*} does not exist: check its name, the endpoint and the region"; fi
+        if [ -z "${HAOP_SFTP:-}" ]; then refuse "the bucket ${HAOP_STORE%%/*} does not exist: check its name, the region, and that the endpoint has no path"; fi
     elif [ "$status" -ne 0 ]; then
         refuse_unreadable
     elif grep -qE '^[0-9a-v]{26}' "$state/raw"; then
         refuse "OFFSITE_PASSWORD is wrong: it decrypts none of the objects in $HAOP_STORE"
+    elif inner=$(sed -nE 's|^([A-Za-z0-9._-]+)/[0-9a-v]{26}.*|\1|p' "$state/raw" | sort -u | head -n 5 | grep .); then
+        refuse "$HAOP_STORE has no backups itself: add one of its folders to the URL ($(echo "$inner" | xargs))"
     elif [ -s "$state/raw" ]; then
         refuse "$HAOP_STORE has other files, and no backups: check the path of the store"
     fi

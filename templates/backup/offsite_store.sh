@@ -75,6 +75,6 @@ read_object() {  # its path: prints its content, or "damaged"; nothing if it is 
 }
 
 rclone_error() {  # a file with rclone's log: prints the last error
-    sed -nE '/Skipping undecryptable|directory not found/d; s/.*Failed to ([^:"]|"[^"]*")*: //p; s/.*(ERROR|CRITICAL)[ :]*//p' "$1" | tail -n 1 |
+    sed -nE '/Skipping undecryptable|directory not found/d; s/^caused by: ([A-Za-z]+ "[^"]*": )?//p; s/.*Failed to ([^:"]|"[^"]*")*: //p; s/.*(ERROR|CRITICAL)[ :]*//p' "$1" | tail -n 1 |
         sed 's/key mismatch/&: the host has another key than offsite.host_key in haop.toml/' | grep . || echo 'unknown reason'
 }

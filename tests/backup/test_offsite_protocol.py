@@ -333,6 +333,7 @@ def test_each_reason_for_an_unreadable_store_is_named(machine, store):
     assert first.read("probe") == "kept\n"
     assert first.lines() == []
     first.start()
+    assert "add one of its folders" in first.read("list", code=78, HAOP_STORE=BUCKET)
     assert "the bucket other does not exist" in first.read("list", code=78, HAOP_STORE="other/shop")
     assert "keeps no earlier" in first.read("at", "2026-01-01T00:00:00Z", "list", code=78, HAOP_SFTP="a 127.0.0.1 1")
     first.put("../secrets/password", "another")

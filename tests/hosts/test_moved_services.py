@@ -11,7 +11,16 @@ from haop.model.service import State
 from haop.project import load, toml_text
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
-from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
+from tests.backup.support import (
+    await_archived,
+    cleaned_up,
+    restored_rows,
+    rows,
+    take_backup,
+    time_between_commits,
+    with_repository,
+    write,
+)
 from tests.backup.test_offsite import sync_offsite
 from tests.conftest import require_compose
 from tests.hosts.support import move_target
@@ -26,7 +35,7 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
     made = support.make_project(folder / "old", runtime="compose", postgres=support.PATRONI_POSTGRES)
     append(made.project.root / ".env", f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=secret")
     with Store(docker_bridge_address()).running() as store:
-        offsite = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n'
+        offsite = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\ninclude_configuration = true\n'
         made = with_repository(made, folder / "backups", f"times = []\naccept_same_disk = true\n{offsite}")
         with support.running(made) as old, move_target(old, folder / "new") as new:
             write(old, 1, 10)
@@ -40,6 +49,7 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             newest = take_backup(new)
             await_archived(new)
             assert restored_rows(new, Target()) == {*range(1, 21)}
+            before_drop = time_between_commits().isoformat()
             support.sql(new, support.primary_of(new), "DROP TABLE ledger", database="shop")
             listed = haop("-C", "new", "backup", "changes", "--json")
             assert listed.code == 0, listed
@@ -47,6 +57,14 @@ def test_moved_cluster_is_backed_up_and_copied_offsite(haop, folder):
             assert [(each["kind"], each["table"]) for each in changes] == [("dropped", "ledger")]
             sync_offsite(new)
             assert newest in {each.id for line in commands.offsite_contents(new) for each in line.repository.backups}
+
+        (folder / "empty").mkdir()
+        kept = next(folder.glob("old/.haop/*-recovery.env"))
+        done = haop("-C", "empty", "restore", "--from", str(kept), "--to-time", before_drop, "--yes")
+        print(done.out, done.err)
+        with cleaned_up(folder / "empty") as restored:
+            assert (done.code, "without a configuration" in done.out) == (0, True)
+            assert rows(restored) == {*range(1, 21)}
 
 
 def test_move_keeps_the_settings_of_init_scripts_and_names_what_is_lost(haop, folder):

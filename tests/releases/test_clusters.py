@@ -303,6 +303,11 @@ def test_a_store_that_the_last_release_began_restores_to_a_time_on_each_side():
             CURRENT.run(project, "copy", str(place), "--offsite", "--to-time", moment.isoformat(), port)
             with cleaned_up(place):
                 assert rows(place) == [*range(1, last + 1)]
+        (empty := project.with_name("empty")).mkdir()
+        kept = next(project.glob(".haop/*-recovery.env"))
+        CURRENT.run(empty, "restore", "--from", str(kept), "--to-time", times[10].isoformat(), "--yes")
+        with cleaned_up(empty):
+            assert rows(empty) == [*range(1, 11)]
 
 
 def test_production_is_restored_from_a_store_shared_with_a_rehearsal():

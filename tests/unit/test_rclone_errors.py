@@ -16,6 +16,7 @@ STAMP = "2026/01/31 12:00:00"
         (f"{STAMP} NOTICE: Failed to copyto: operation error S3: InternalError", "operation error S3: InternalError"),
         (f'{STAMP} Failed to create file system for "store:/a": NewFs: refused', "NewFs: refused"),
         (f'{STAMP} CRITICAL: Failed to create file system for "store:/a": NewFs: timeout', "NewFs: timeout"),
+        (f'{STAMP} Failed to lsf: send request failed\ncaused by: Get "https://h/b": no such host', "no such host"),
         (f"{STAMP} NOTICE: x: Skipping undecryptable file name: bad", "unknown reason"),
     ],
 )  # fmt: skip

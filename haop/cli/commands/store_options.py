@@ -75,6 +75,8 @@ def _read_named_file(text: str, folder: Path, option: str) -> dict[str, str]:
     path = folder / os.path.expanduser(text)  # noqa: PTH111 - it never raises
     hint = "name s3://BUCKET/PREFIX, sftp://USER@HOST:PORT/FOLDER or a recovery file, such as shop-recovery.env"
     if not os.path.exists(path) or path.is_dir():  # noqa: PTH110 - it never raises
+        if os.path.isdir(path):  # noqa: PTH112 - it never raises
+            hint += "; a folder of backups belongs to --backup"
         shown = "that" if "@" in text else text  # it may have a password
         raise Refused(f"{option}: {shown} is neither a store's URL nor a file", hint=hint)
     if STORE not in (values := recovery_file.read(path)):
