@@ -1,5 +1,6 @@
 # --- Base backups. A folder for each, with a compressed tar archive, its manifest, and the checksums of both; next to it
-# ID.info, and markers: ID.keep, ID.unusable (damaged), ID.left (a restore has abandoned its history).
+# ID.info, and markers: ID.keep, ID.unusable (damaged), ID.left (a restore has abandoned its history). For the user's own server
+# also ID.settings, a digest of its settings.
 
 lock_backups() {  # serialises changes of the backups; fails if the lock is held
     if [ "${HAOP_LOCKED:-}" ] || ! type flock >/dev/null 2>&1; then return; fi
@@ -13,6 +14,7 @@ take() {  # prints the new backup's line of list_backups
     if [ "$unmanaged" ]; then
         why=$(is_examined_server 2>&1) || refuse "$(error_of "$why")"
         limit_backup_size
+        digest=$(settings_digest)
     fi
     identify_primary
     if [ "${1:-}" = first ] && [ "$(newest_restorable)" ]; then  # the schedule has taken it meanwhile
@@ -48,6 +50,7 @@ take() {  # prints the new backup's line of list_backups
     sync "$new"/* "$new"
     echo "$id $parent $timeline $(manifest_field Start-LSN | tail -n 1) $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
         write_file "$backups/$id.info"
+    if [ "$unmanaged" ]; then echo "$digest" | write_file "$backups/$id.settings"; fi
     mv "$new" "$backups/$id"
     sync "$backups"
     rm -f "$repository/failed"
@@ -125,20 +128,40 @@ due_backup() {
         END { print recent ? "changes" : "full" }'
 }
 
+settings_digest() {
+    query_primary "SELECT sha256(textsend(string_agg(concat(name, '=', reset_val, pending_restart), ' ' ORDER BY name)))
+        FROM pg_settings WHERE source = 'configuration file' OR pending_restart"
+}
+
+# The settings of the user's own server are neither in the WAL nor in haop.toml, so only a backup takes them to the offsite
+# store. Once an hour at most: a server that is being tuned has enough load.
+settings_need_backup() {
+    [ "$unmanaged" ] && [ "$HAOP_TIMES" ] && [ -f "$repository/offsite.begun" ] && ! is_recent "$HAOP_SECRETS/settings" 60 &&
+        digest=$(settings_digest) && [ "$digest" != "$(cat "$backups/$(newest_restorable).settings" 2>/dev/null)" ]
+}
+
 run_schedule() {
     if is_recent "$repository/checked" 1 || is_recent "$repository/failed" 10 ||
         ! lock_backups; then return; fi
     kind=$(due_backup)
     touch "$repository/checked"
-    if [ "$kind" ]; then take_scheduled; elif ! { tests_fail && disk_is_low && [ "$(held_backup)" ]; }; then return 0; fi
+    if [ "$kind" ]; then
+        take_scheduled "$repository/scheduled"
+    elif settings_need_backup; then
+        log_line LOG 'the newest backup lacks the present settings'
+        kind=changes
+        take_scheduled "$HAOP_SECRETS/settings"
+    elif ! { tests_fail && disk_is_low && [ "$(held_backup)" ]; }; then
+        return 0
+    fi
     (export HAOP_LOCKED=yes; prune_unattended "$(keep_for_schedule)")  # also if the disk is full
 }
 
-take_scheduled() {
+take_scheduled() {  # the file that gets the time of a success
     log_line LOG "take a scheduled backup ($kind)"
     if output=$(HAOP_LOCKED=yes nice -n 10 sh "$0" take "$kind" 2>&1); then
         log_line LOG "took backup $(printf '%s\n' "$output" | grep -v '^[.]$' | tail -n 1 | cut -d ' ' -f 1)"
-        touch "$repository/scheduled" || true
+        touch "$1" || true
     else
         why=$(error_of "$output")
         log_line ERROR "the scheduled backup failed: $why"

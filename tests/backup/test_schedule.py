@@ -175,3 +175,19 @@ def test_backup_is_repeated_without_wal_only_if_wal_was_removed(backups, error, 
 def test_only_corruption_or_a_crash_counts_as_damage(backups, logged, verdict):
     tool = f'private=$repository; : >"$private/log"; sleep() {{ :; }}; tool() {{ ! echo "{logged}" >"$private/log"; }}'
     assert backups.run(f"{tool}; finds_damage tool && echo damaged || echo unchecked") == [verdict]
+
+
+def test_changed_settings_of_a_protected_container_get_one_backup_an_hour(backups, folder):
+    def takes_backup(digest):
+        (backups.home / "checked").unlink(missing_ok=True)
+        server = f"unmanaged=yes HAOP_SECRETS={folder}; query_primary() {{ echo {digest}; }}"
+        return any("took backup" in line for line in backups.run(f"{server}; run_schedule 2>&1"))
+
+    (backups.home / "backups" / f"{backups.add(0)}.settings").write_text("first\n")
+    assert [*map(takes_backup, ("first", "second", "third"))] == [False, True, False]
+    assert not (backups.home / "scheduled").exists()  # that would start the restore test by day
+    os.utime(folder / "settings", (time.time() - 3700,) * 2)
+    (backups.home / "offsite.begun").unlink()
+    assert not takes_backup("third")
+    (backups.home / "offsite.begun").touch()
+    assert takes_backup("third")
