@@ -63,7 +63,9 @@ def test_recovery_file_brings_the_application_back(folder, command, server):
         old.host.start()
         start_application(old).write("A stray write")
         for shell in (old, new):
-            shell.await_finding("offsite-second-writer", seconds=720)  # an idle service needs two looks, five minutes apart
+            shell.await_finding(
+                "offsite-second-writer", seconds=720
+            )  # an idle service needs two looks, five minutes apart
 
 
 @contextmanager
@@ -190,9 +192,10 @@ def expire_backups(shell, store):
     shell.edit(CONFIG, r"^keep_weekly = .*", 'keep = "1s"')
     shell.edit(CONFIG, r"^keep_monthly = .*", "minimum = 1")
     shell.haop("up", "--yes")
+    shell.haop("backup", "--full")  # the restored one stays if it has passed a restore test
     copy_a_backup(shell)
     names = store.objects().keys() & store.objects().keys()  # without the temporary name of an upload
-    assert "removed" in shell.haop("backup", "prune", "--yes")
+    assert "removed" in shell.haop("backup", "prune", "--yes"), shell.haop("backup", "list")
     copy_a_backup(shell)
     return names
 
