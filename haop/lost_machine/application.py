@@ -39,6 +39,11 @@ class Application:
     def next_step(self) -> str:
         """What the operator does once the database runs."""
         project = self.found.project
+        if container := self.lost.keys.get("container_name"):
+            return (
+                f"{container} lacks its former networks and limits; to get them: docker compose down, then create it "
+                f"as you always do, with --volume {self.found.volume}:{self.lost.mount}"
+            )
         if self.found.stand_in:
             name = Path(project.files[0]).name
             return f"{name} has only the database: replace it with your application's files, then: {self.found.command}"
@@ -75,7 +80,7 @@ def _protected(stored: StoredProject, config: str, root: Path, image: str | None
         old = DEFINITION.decode(content)
     else:  # the container did not exist at any `haop up`
         old = Definition(volume="data", mount=image_layout(spec.postgres).mount, keys={})
-    unknown = ComposeProject(name=spec.container.project or spec.name, folder=str(root.parent), files=())
+    unknown = ComposeProject(name=spec.container.project or f"{spec.name}-database", folder=str(root.parent), files=())
     lost = LostService(
         project=ComposeProject(**old.project) if old.project else unknown,
         name=service,

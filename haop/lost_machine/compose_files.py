@@ -133,7 +133,9 @@ def _with_stand_in(lost: LostService, project: ComposeProject) -> FoundService:
     if not volume.startswith("/"):
         lines += ["volumes:", f"  {dumps(key)}: {dumps({'name': volume})}"]
     files = {str(file): _HEADING.format(command=command) + yaml_compose.escape_dollars("\n".join([*lines, ""]))}
-    is_read = file.name in compose_project.DEFAULT_NAMES and not compose_project.override_files(folder)
+    is_read = (
+        project.files and file.name in compose_project.DEFAULT_NAMES and not compose_project.override_files(folder)
+    )
     if is_read and not compose_project.has_default_name(own):  # else a plain start would make an empty database
         files[str(file.with_suffix(f".override{file.suffix}"))] = _NAME_FILE.format(name=dumps(name))
     return FoundService(

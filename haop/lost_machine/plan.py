@@ -28,7 +28,7 @@ from haop.runtimes.compose import applied_volume
 from haop.state.core.configuration import ADOPTION
 from haop.state.record import DOT_HAOP
 
-END_REHEARSAL = "end the rehearsal (docker compose down --volumes; haop down --volumes), and delete haop's folder"
+END_REHEARSAL = "take the rehearsal's application down, run haop down --volumes, and delete haop's folder"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +71,8 @@ class Plan:
             file = Path(found.project.files[0]).name
             if found.stand_in:
                 yield f"this folder has no Compose file, so haop writes a {file} with only the database"
+            if not spec.container:
+                yield f"write haop's lines for {service} into the Compose files, as the adoption did"
             yield f"start the service {service} of {file}, but not the application; the data go into {found.volume}"
         if spec.container:
             yield f"if {spec.container} has data here already, they are moved into another volume"

@@ -2,13 +2,15 @@
 
 import socket
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 import yaml
 
 from haop.application.compose_project import ComposeProject
 from haop.errors import Refused
-from haop.lost_machine import compose_files, machine
+from haop.lost_machine import application, compose_files, machine
+from haop.lost_machine.stored import StoredProject
 from haop.model.config.sizing import Machine
 from haop.operations.other_machine import parse_spec
 from haop.project import applied
@@ -111,3 +113,19 @@ def test_parent_of_the_applications_folder_is_refused(tmp_path):
 def test_only_the_projects_own_files_come_from_a_store():
     names = ("haop.toml", ".haop/tls/ca.key", "../.env", "/etc/x.key", ".haop/tls/../../x.key", "placement.json")
     assert [name for name in names if applied.is_portable(Path(name))] == ["haop.toml", ".haop/tls/ca.key"]
+
+
+def test_stand_in_of_a_plain_container_is_another_compose_project_than_haops(monkeypatch, tmp_path):
+    monkeypatch.setattr(application, "Containers", MagicMock())
+    config = """
+cluster = {name = "pg-ha", postgres = 17, runtime = "container"}
+database = {name = "shop", owner = "shop"}
+container.name = "pg"
+backup.repository = "/mnt/backups"
+"""
+    stored = StoredProject(access=None, lineage=None, is_chosen=False, target="", files={})
+
+    planned = application.plan(stored, config, tmp_path / "pg-ha", None)
+
+    (document,) = map(yaml.safe_load, planned.found.stand_in.values())
+    assert (document["name"], document["services"]["db"]["container_name"]) == ("pg-ha-database", "pg")

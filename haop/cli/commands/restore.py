@@ -127,7 +127,8 @@ def restore(
 
         if partial:
             raise Refused("--from restores the whole project", hint="restore single tables afterwards, without --from")
-        parse_target(to_time, to_name, to_lsn, before, latest=latest or not has_target)
+        if latest:  # it refuses a second target
+            parse_target(to_time, to_name, to_lsn, before, latest=True)
         request = restore_options.request(
             to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
         )

@@ -17,7 +17,7 @@ from haop.errors import Refused
 from haop.lost_machine import command, plan, stored
 from haop.unreplicated import unlogged
 
-_REHEARSAL = "as a rehearsal it sends no heartbeat, and deletes nothing in the store, until: haop restore --production"
+_REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
 
 
 def from_store(
