@@ -9,11 +9,15 @@ copy_configuration() {
     list_store --files-only "${here}configuration" >"$state/configurations" || return 1
     newest=$(grep -E '^[0-9]{6}-[0-9a-f]{16}[.]json$' "$state/configurations" | sort | tail -n 1)
     if [ "${newest#*-}" != "$digest.json" ] && { [ "$newest" ] || [ -e "$HAOP_SECRETS/configuration.json" ]; }; then
-        number=$(echo "${newest%-*}" | awk '{ printf "%06d", $1 + 1 }')
+        number=$(next_configuration_number "$newest")
         upload "$state/configuration" "${here}configuration/$number-$digest.json" || return 1
         log_line LOG 'copied the configuration'
     fi
     echo "$here $digest" >"$state/backups.configuration"
+}
+
+next_configuration_number() {  # the name of the newest, if any; with leading zeros BusyBox would read octal
+    echo "${1%-*}" | awk '{ sub(/^0+/, ""); printf "%06d\n", $1 + 1 }'
 }
 
 configuration() {  # a line, and how many of its newest versions to skip: prints that configuration, if there is one

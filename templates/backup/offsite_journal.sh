@@ -24,13 +24,14 @@ list_newest_batch() {  # the path of a line
     done <"$state/batches"
 }
 
+# The field separator takes the leading zeros, with which BusyBox's awk would read the number as octal.
 last_entry() {  # the path of a line, the batch that was its newest: prints BATCH NUMBER TIME TOKEN, unless there is no journal
     : >"$state/journal"
     if [ "$2" ]; then list_batch "$1" "$2" >"$state/journal" || return 1; fi
-    if ! tail -n 1 "$state/journal" | awk -F '[/-]' -v full="$batch_size" '{ has_room = $2 + 0 < full } END { exit !has_room }'; then
+    if ! tail -n 1 "$state/journal" | awk -F '/0*|-' -v full="$batch_size" '{ has_room = $2 + 0 < full } END { exit !has_room }'; then
         list_newest_batch "$1" >"$state/journal" || return 1
     fi
-    tail -n 1 "$state/journal" | awk -F '[/-]' '{ print $1, $2 + 0, $3, $4 }'
+    tail -n 1 "$state/journal" | awk -F '/0*|-' '{ print $1, $2 + 0, $3, $4 }'
 }
 
 begin_batch() {

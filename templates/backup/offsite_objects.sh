@@ -30,9 +30,9 @@ newest_revisions() {  # a folder: prints the name of each file, the object that 
 stored_files() { newest_revisions "$1" | awk '$3 > 0 || $1 == $2 { print $1 }'; }  # a folder; without the withdrawn files
 is_stored() { stored_files "$1" | grep -qxF "$2"; }  # a folder, a name
 
-unused_name() {  # a folder, a name: prints the name, or its next revision
+unused_name() {  # a folder, a name: prints the name, or its next revision; with leading zeros BusyBox would read octal
     awk -F '[~ ]' -v name="$2" '
-        $1 == name { revision = NF > 2 ? $2 + 1 : 1; if (revision > highest) highest = revision }
+        $1 == name { sub(/^0+/, "", $2); revision = NF > 2 ? $2 + 1 : 1; if (revision > highest) highest = revision }
         END { if (highest) printf "%s~%06d\n", name, highest; else print name }' "$state/stored.$1"
 }
 
