@@ -69,13 +69,13 @@ def test_offsite_deletes_nothing_with_ambiguous_keep(folder, keep, ages):
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID=a\nOFFSITE_KEY=b\nOFFSITE_PASSWORD=to open it\n")
     cluster = with_repository(made, folder / "backups", f'keep = "{keep}"\n[offsite]\nstore = "s3://bucket"')
     (folder / "backups" / "offsite.removed").write_text("backups/20200101T000000Z.info\n")
-    remove = "\n".join(re.findall(r"(?ms)^(?:is_recent|prune_store)\(\) \{.*?^\}", cluster.stack()["offsite.sh"]))
-    script = f'state=. here=closed: repository=$HAOP_REPOSITORY\nrclone() {{ echo "$@"; }}\n{remove}\nprune_store'
+    functions = cluster.stack()["offsite.sh"].partition("# --- The commands.")[0]
+    script = f'{functions}\nstate=. here=closed:\nrclone() {{ echo "$@" >&3; }}\nprune_store 3>&1'
     environment = {"PATH": os.environ["PATH"], **cluster.services()["offsite"].environment}
     done = subprocess.run(
         ("sh", "-euc", script), cwd=folder, env=environment, capture_output=True, text=True, check=True
     )
-    assert re.findall(r"(?m)^delete .*--min-age (\S+)", done.stdout) == ages
+    assert re.findall(r"(?m)^lsf .*--min-age (\S+)", done.stdout) == ages
 
 
 def test_nothing_is_pruned_while_keep_is_ambiguous(runtime, haop):

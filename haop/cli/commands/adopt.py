@@ -216,7 +216,9 @@ def _test_store(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Adoptio
 def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> None:
     from haop.cli.output.store_setup import with_plan, with_result
 
-    show(with_plan(result, store.plan) if store.dry_run and as_json else with_result(result, store.result), as_json)
+    if store.dry_run:  # the text of the plan has been shown
+        result = with_plan(result, store.plan)._replace(text=result.text)
+    show(with_result(result, store.result), as_json)
 
 
 def _plan(
