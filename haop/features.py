@@ -35,11 +35,12 @@ FEATURES = [
     "haop.adoption",
     "haop.application",
     "haop.file_sync",
+    "haop.file_backup",
     "haop.protect",
     "haop.lost_machine",
 ]
 # The features whose hooks also work on a server that haop only observes.
-OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring", "haop.lost_machine")
+OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring", "haop.file_backup", "haop.lost_machine")
 
 
 def feature_modules(name: str, among: Iterable[str] | None = None) -> list[ModuleType]:

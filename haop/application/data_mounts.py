@@ -55,12 +55,12 @@ def classify_mounts(
             omitted[mount.name] = reason
         elif mount.source in sockets:
             omitted[mount.name] = Omission.DATABASE_SOCKET
-        elif mount.is_file or _is_file(location):
+        elif mount.is_file or is_file(location):
             rest.append((mount.name, location, Omission.SINGLE_FILE))
         elif mount.service and mount.service not in declared.services:
             rest.append((mount.name, location, Omission.ONLY_DATABASE))
         else:
-            new = DataMount(mount=mount, location=location, leads_to=_resolve_links(source, limits.folder))
+            new = DataMount(mount=mount, location=location, leads_to=resolve_links(source, limits.folder))
             known = by_location.get(location, new)
             by_location[location] = replace(
                 known, services=(*known.services, mount.service), is_private=is_private(location)
@@ -95,7 +95,8 @@ def _omission_reason(mount: DeclaredMount, location: str, limits: MountLimits) -
     return limits.why_not(location)
 
 
-def _is_file(location: str) -> bool:
+def is_file(location: str) -> bool:
+    """Return whether a mount's location is a single file, as far as this user can see."""
     with suppress(OSError):  # only root can tell; its measurement does
         return location.startswith("/") and Path(location).exists() and not Path(location).is_dir()
     return False
@@ -114,11 +115,11 @@ def _undeclared_mounts(
             location = mount.get("Name") or os.path.realpath(mount["Source"])
             if is_anonymous(location):
                 yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, Omission.ANONYMOUS
-            elif container["State"] == "running" and location not in known and not _is_file(location):
+            elif container["State"] == "running" and location not in known and not is_file(location):
                 yield location, location, limits.why_not(location) or Omission.UNDECLARED
 
 
-def _resolve_links(source: str, folder: str) -> str:
+def resolve_links(source: str, folder: str) -> str:
     """Return where a mount's source leads through the symbolic links in the Compose folder."""
     for _ in range(_MOST_LINKS):
         if not source.startswith("./"):

@@ -2,10 +2,13 @@
 
 import hashlib
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from haop.docker import engine
 from haop.docker.containers import Containers
+from haop.docker.images import name_of
 from haop.model.application_report import Image
 
 # A new version may differ only in these. Labels do not count: Compose writes its project's name into them.
@@ -32,6 +35,14 @@ def first_local_image(docker: Containers, *references: str) -> Image | None:
         published, platform = tuple(found["RepoDigests"] or ()), f"{found['Os']}/{found['Architecture']}"
         return Image(name=name, id=found["Id"], fingerprint=fingerprint, published=published, platform=platform)
     return None
+
+
+def requested_name(docker: Containers, listed: Mapping[str, Any]) -> str:
+    """Return the name by which a listed container has asked for its image, also after that name has moved."""
+    if not listed["Image"].startswith("sha256:"):
+        return str(listed["Image"])
+    with engine.translate_errors("inspect a container of the application"):
+        return name_of(docker.client.inspect_container(listed["Id"])["Config"])
 
 
 def has_same_image(docker: Containers, name: str, image: Image) -> bool:

@@ -23,3 +23,7 @@ class Omission(StrEnum):
     BACKUPS = "haop's backups"
     IN_MEMORY = "only in memory"
     INVALID_NAME = "no name of a volume"
+
+
+# The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
+WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME}

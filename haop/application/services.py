@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
 from haop.application import compose_project, override_file, start_command
+from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.docker import other_project
@@ -66,24 +67,7 @@ class ApplicationServices:
 
     def require_running(self, progress: Progress) -> None:
         """Wait for the health checks. Raises `HaopError` if a service has failed."""
-        with progress.step("verify: the application runs"), other_project.opened(self._override.project.name) as docker:
-
-            def observe() -> list[Container]:
-                return [
-                    each for each in docker.containers() if each.service in self._to_start() and not each.is_one_off
-                ]
-
-            def is_steady() -> bool:
-                return not any(_is_unsteady(each) for each in observe())
-
-            def is_checked() -> bool:
-                return not is_steady() or not any(each.runs and each.health == "starting" for each in observe())
-
-            with suppress(DeadlineExceeded):  # the problems say why
-                wait_until(is_steady, deadline=_SETTLE_SECONDS, pause=0.5, waiting_for="the application")
-                wait_until(is_checked, deadline=_HEALTH_SECONDS, pause=0.5, waiting_for="its health checks")
-            if found := [*problems(observe(), self._ran)]:
-                raise HaopError("; ".join(found), hint="see why, in its folder: docker compose logs")
+        require_running(self._override.project, self._to_start(), self._ran, progress)
 
     @property
     def _override(self) -> Override:
@@ -106,6 +90,28 @@ class ApplicationServices:
             found = compose_project.configuration(override.project, *self._previously_running())["services"]
             self._services = [name for name in found if name != override.service]
         return self._services
+
+
+def require_running(
+    project: ComposeProject, services: Collection[str], ran: Collection[str], progress: Progress
+) -> None:
+    """Wait for the health checks of a Compose project's services. Raises `HaopError` if one has failed."""
+    with progress.step("verify: the application runs"), other_project.opened(project.name) as docker:
+
+        def observe() -> list[Container]:
+            return [each for each in docker.containers() if each.service in services and not each.is_one_off]
+
+        def is_steady() -> bool:
+            return not any(_is_unsteady(each) for each in observe())
+
+        def is_checked() -> bool:
+            return not is_steady() or not any(each.runs and each.health == "starting" for each in observe())
+
+        with suppress(DeadlineExceeded):  # the problems say why
+            wait_until(is_steady, deadline=_SETTLE_SECONDS, pause=0.5, waiting_for="the application")
+            wait_until(is_checked, deadline=_HEALTH_SECONDS, pause=0.5, waiting_for="its health checks")
+        if found := [*problems(observe(), ran)]:
+            raise HaopError("; ".join(found), hint="see why, in its folder: docker compose logs")
 
 
 def problems(containers: Sequence[Container], ran: Collection[str]) -> Iterator[str]:

@@ -65,6 +65,9 @@ class Archive(Sidecar):
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
     accept_same_disk: bool = False  # the repository may share the database's disk
+    files: bool = False  # of the application: see `haop.file_backup`
+    files_seconds: float = 3600.0
+    exclude: tuple[str, ...] = ()  # mounts, or paths in them
     port: int = 0  # the service does not listen
     image: str | None = None  # None: the nodes' image
 
@@ -89,8 +92,17 @@ class Archive(Sidecar):
             try_seconds=table.duration("test_every", 7 * _DAY),
             zero_loss=table.flag("zero_loss", default=False),
             accept_same_disk=table.flag("accept_same_disk", default=False),
+            files=table.flag("files", default=False),
+            files_seconds=table.duration("files_every", 3600.0),
+            exclude=tuple(each.rstrip("/") for each in table.texts("exclude")),
         )
         table.close()
+        if made.files_seconds < 1:
+            raise SpecError(
+                table.key("files_every"), 'expected a time such as "1h"; for no snapshots, set files = false'
+            )
+        if not all(each and each.isprintable() for each in made.exclude):
+            raise SpecError(table.key("exclude"), 'expected names of volumes and folders, such as ["cache", "./logs"]')
         if not made.repository:
             raise SpecError(
                 table.key("repository"), "missing; expected the absolute path of a folder, best on another disk"
@@ -180,6 +192,12 @@ class SecondArchive(Archive):
 def archives(sidecars: Mapping[str, Sidecar]) -> dict[str, Archive]:
     """Return the backup services among the sidecars, by name."""
     return {name: sidecar for name, sidecar in sidecars.items() if isinstance(sidecar, Archive)}
+
+
+def archive_with_files(sidecars: Mapping[str, Sidecar]) -> Archive | None:
+    """Return the table `[backup]` if it turns on the backup of the application's files."""
+    archive = sidecars.get(Archive.name)
+    return archive if isinstance(archive, Archive) and archive.files else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ class _Entry(Flag):
 IDENTIFIER = "system_identifier"  # of the cluster; it makes the folder a repository
 FETCHING = "fetching"  # the folder is being filled from the offsite store (offsite_fetch.sh)
 SWITCHING = "switching"  # an upgrade is moving a history (former.sh)
+FILE_SNAPSHOTS = "haop-files"  # restic's repository, here or at the top of the offsite store; only root may read it
 
 _ENTRIES = {
     "wal": _Entry.HISTORY | _Entry.EARLY,  # segments and timeline history files
@@ -48,6 +49,7 @@ _ENTRIES = {
     "relatives": _Entry.EARLY,  # the system identifiers that upgrades have made of each other
     "former": _Entry.EARLY,  # the backups of previous versions, each in a repository of its own
     "lost+found": _Entry.EARLY,  # of a new disk
+    FILE_SNAPSHOTS: _Entry.EARLY,
     FETCHING: _Entry.EARLY,
 }
 # Temporary files, and all of offsite.sh, such as offsite.rival: the last write of a second cluster to the store.

@@ -3,6 +3,7 @@
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from datetime import datetime
 from pathlib import Path
 from typing import ClassVar
 
@@ -98,8 +99,8 @@ class Feature:
         The guard calls this every few seconds while an application has other passwords than `.env`.
         """
 
-    def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
-        """Return the feature's threads for the guard of a cluster with `[follow]`, by name.
+    def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
+        """Return the feature's threads for the guard of a cluster with `[follow]` or with backups of files, by name.
 
         Each runs until the event is set; to set it restarts the guard.
         """
@@ -112,6 +113,10 @@ class Feature:
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         """Return the feature's findings for `haop status`."""
         return ()
+
+    def files_backed_up_at(self, cluster: Cluster) -> datetime | None:
+        """Return the time of the newest backup of the application's files, for `haop status`."""
+        return None
 
     def find_passwords(self, cluster: Cluster) -> bool:
         """Look for the application's current password, and return whether its login is worth another try.

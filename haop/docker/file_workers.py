@@ -32,9 +32,11 @@ class Worker:
     argv: Sequence[str]
     capabilities: Sequence[str]
     network: str
-    read_only: Mapping[str, str] = field(default_factory=dict)  # folders, which must exist
+    read_only: Mapping[str, str] = field(default_factory=dict)  # paths and volumes, which must exist
     writable: Mapping[str, str] = field(default_factory=dict)  # folders and volumes; Docker creates missing ones
     required: Sequence[str] = ()  # the writable folders that it must not create, also not at a restart
+    scratch: Sequence[str] = ()  # the mount points of volumes that are deleted with the container
+    hostname: str | None = None
     environment: Mapping[str, str] = field(default_factory=dict)
     version: str = ""  # a worker that has one is restarted by Docker
 
@@ -42,7 +44,13 @@ class Worker:
 def create(containers: Containers, worker: Worker) -> None:
     """Create the worker's container, in place of any earlier one of that name."""
     temporary.remove(containers.client, worker.name)
-    mounts, binds = _read_only(worker.read_only), []
+    with translate_errors(f"create {worker.name}"):
+        new_container(containers, worker)
+
+
+def new_container(containers: Containers, worker: Worker, *, removes_itself: bool = False) -> str:
+    """Create the worker's container, and return its ID. Raises Docker's own errors."""
+    mounts, binds = [*_read_only(worker.read_only), *(Mount(each, "") for each in worker.scratch)], []
     for source, target in worker.writable.items():
         if source in worker.required:
             mounts.append(Mount(target, source, type="bind"))
@@ -53,6 +61,7 @@ def create(containers: Containers, worker: Worker) -> None:
         "mounts": mounts,
         "binds": binds,
         "read_only": True,
+        "auto_remove": removes_itself,
         "cap_drop": ["ALL"],
         "cap_add": [*worker.capabilities],
         "security_opt": ["no-new-privileges:true", "label=disable"],  # a new label would lock the application out
@@ -69,9 +78,10 @@ def create(containers: Containers, worker: Worker) -> None:
         _VERSION: worker.version,
     }
     settings: dict[str, Any] = {"name": worker.name, "user": "0", "environment": dict(worker.environment)}
-    with translate_errors(f"create {worker.name}"):
-        argv = (*_LOW_PRIORITY, *worker.argv)
-        temporary.create(containers.client, worker.image, argv, host, labels=labels, **settings)
+    argv = (*_LOW_PRIORITY, *worker.argv)
+    return temporary.create(
+        containers.client, worker.image, argv, host, labels=labels, hostname=worker.hostname, **settings
+    )
 
 
 def put(containers: Containers, name: str, folder: str, files: Mapping[str, bytes]) -> None:
@@ -117,6 +127,11 @@ def ensure_volume(containers: Containers, name: str, labels: Mapping[str, str]) 
             containers.client.create_volume(name, labels=dict(labels))
 
 
+def remove_volume(containers: Containers, name: str) -> None:
+    with translate_errors(f"remove the volume {name}"), suppress(NotFound):
+        containers.client.remove_volume(name)
+
+
 def volume_folder(containers: Containers, name: str) -> str | None:
     """Return a volume's folder on Docker's machine; None if there is no such volume."""
     with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
@@ -151,4 +166,7 @@ def create_private_folder(containers: Containers, image: str, path: str, user: i
 
 
 def _read_only(folders: Mapping[str, str]) -> list[Mount]:
-    return [Mount(target, source, type="bind", read_only=True) for source, target in folders.items()]
+    return [
+        Mount(target, source, type="bind" if source.startswith("/") else "volume", read_only=True)
+        for source, target in folders.items()
+    ]

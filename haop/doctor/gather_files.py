@@ -1,4 +1,4 @@
-"""Finds the application's files that would be lost with their machine. Only a follower copies any."""
+"""Finds the application's files that would be lost with their machine."""
 
 from collections.abc import Mapping, Sequence
 
@@ -7,26 +7,27 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation
 from haop.application.mount_names import excluded_in, is_excluded
-from haop.application.omissions import Omission
+from haop.application.omissions import WITH_FILES
 from haop.application.override import Override
 from haop.application.override_record import override_of
-from haop.backup.config import archives
+from haop.backup.config import Offsite, archive_with_files, archives
 from haop.docker.containers import Containers
 from haop.errors import HaopError
+from haop.file_backup.records import SELECTION
 from haop.file_sync import synced_mounts
 from haop.file_sync.records import SyncedMounts
 from haop.follow.application import coverage
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Gap
 from haop.peer.settings import link_of
 from haop.project import Project
-
-# The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
-_WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME}
 
 
 def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:
     """Return the names of the mounts and excluded paths that no other machine has; a `Gap` if they are unknown."""
     try:
+        if backs_up_offsite(project.spec) and (selection := SELECTION.read(project)):
+            return selection.manifest.left_out
         if not (override := override_of(project)):
             return Gap("haop does not know the application", applies=False)
         link, synced = link_of(project.spec), synced_mounts.read_if_enabled(project)
@@ -36,6 +37,11 @@ def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:
         return unsynced_names(*_mounts(project, override), synced, exclude)
     except (HaopError, OSError, UnicodeError) as problem:
         return Gap(str(problem))
+
+
+def backs_up_offsite(spec: ClusterSpec) -> bool:
+    """Return whether snapshots of the application's files go to the offsite store."""
+    return bool(archive_with_files(spec.sidecars)) and Offsite.name in spec.sidecars
 
 
 def unsynced_names(
@@ -49,7 +55,7 @@ def unsynced_names(
             names += [f"{name}/{pattern}" for pattern in excluded_in(name, exclude)]
         else:
             names.append(name)
-    return tuple(dict.fromkeys([*names, *(name for name, why in omitted.items() if why in _WITH_FILES)]))
+    return tuple(dict.fromkeys([*names, *(name for name, why in omitted.items() if why in WITH_FILES)]))
 
 
 def _mounts(project: Project, override: Override) -> tuple[Sequence[DataMount], Mapping[str, str]]:

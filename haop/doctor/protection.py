@@ -8,6 +8,7 @@ from typing import TypeAlias
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.store_hint import store_hint
 from haop.doctor.facts import ALERT, FOLLOWER, Facts
+from haop.doctor.gather_files import backs_up_offsite
 from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import NOT_EXAMINED, Gap, Severity
@@ -106,8 +107,12 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
 def _with_files(facts: Facts, machine: Answer) -> Answer:
     """Add to the answer about a lost machine which of the application's files would be lost.
 
-    Yes or no is about the database: the operator may copy the application's files with other tools.
+    Unless haop backs the files up, yes or no is about the database: the operator may copy them with other tools.
     """
+    if backs_up_offsite(facts.spec) and machine.is_protected:
+        if obstacle := next(_file_backup(facts), None):
+            return replace(machine, is_protected=False, why=obstacle[0], next_step=obstacle[1], proved_at=None)
+        machine = replace(machine, why="; ".join(filter(None, (machine.why, "the store has the application's files"))))
     match facts.protection.uncopied_files:
         case Gap(applies=False):
             files = "haop has no copy of the application's files, such as uploads"
@@ -116,6 +121,14 @@ def _with_files(facts: Facts, machine: Answer) -> Answer:
         case names:
             files = f"no copy has the application's files in {', '.join(names)}" if names else ""
     return replace(machine, why="; ".join(filter(None, (machine.why, files))) or None)
+
+
+def _file_backup(facts: Facts) -> Iterator[Obstacle]:
+    yield from _of_findings(
+        facts, "file-backup-damaged", "file-backup-failed", "file-backup-old", "file-backup-new-mount"
+    )
+    if isinstance(facts.assessment, Gap) or not facts.assessment.files_backed_up_at:
+        yield "the first snapshot of the application's files is not complete", "haop backup"
 
 
 def _unobserved(facts: Facts) -> Iterator[Obstacle]:

@@ -69,7 +69,7 @@ def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
     users, used = {}, []
     for name, service in stack.services.items():
         of_service = [each for each in containers if each["Labels"].get(SERVICE) == name]
-        users[name] = tuple(sorted({*_users(docker, service, of_service)}))
+        users[name] = tuple(sorted({*service_users(docker, service, of_service)}))
         image = images.first_local_image(docker, site.named(service["image"]))
         if image or not service.get("profiles"):
             used.append(ServiceImage(service=name, name=service["image"], is_built="build" in service, theirs=image))
@@ -94,7 +94,9 @@ def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimi
     )
 
 
-def _users(docker: Containers, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]) -> Iterator[int]:
+def service_users(
+    docker: Containers, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]
+) -> Iterator[int]:
     """Yield the IDs of the users that a service names, or that its processes have.
 
     Many images start as root, and take their user from a variable; a stopped service has no process to show it.

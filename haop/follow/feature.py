@@ -98,8 +98,10 @@ class FollowFeature(Feature):
             post_restore.begin_offsite_lineage(cluster)
         return ()
 
-    def guard_threads(self) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
+    def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
         """Return the loops that the guard runs in threads, by name: one for the pairing, one for the file sync."""
+        if not cluster.project.spec.has_link:
+            return {}
         from haop.file_sync import supervision as file_sync_supervision
         from haop.follow import supervision
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from haop.backup.config import archive_with_files
 from haop.cluster import Cluster, trends
 from haop.cluster.feature import features
 from haop.endpoint.feature import EndpointSupervisor
@@ -117,7 +118,7 @@ class Guard:
         spec = self._cluster.project.spec
         if spec.application.shares_machine:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
-        if spec.has_link:
+        if spec.has_link or archive_with_files(spec.sidecars):
             self._supervise_features(until)
         if spec.logical and not spec.follows:
             run_supervised("logical slots", partial(sync_slots_until, self._cluster, until), until, self._problems)
@@ -146,8 +147,8 @@ class Guard:
         until.wait(scaled(trends.INTERVAL_SECONDS))
 
     def _supervise_features(self, until: threading.Event) -> None:
-        for feature in features(self._cluster.deployment, of_follower=True):
-            for name, work in feature.guard_threads().items():
+        for feature in features(self._cluster.deployment):
+            for name, work in feature.guard_threads(self._cluster).items():
                 run_supervised(name, partial(work, self._cluster, until), until, self._problems)
 
     def _follow_passwords(self, until: threading.Event) -> None:

@@ -46,11 +46,18 @@ class Restored:
     cluster: Cluster
     assessment: Assessment
     next_step: str
+    begun: StoreRestore
 
 
 def has_begun(root: Path) -> bool:
     """Return whether an earlier call has written the project, and has not started its database."""
     return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists()
+
+
+def has_restored_files(root: Path) -> bool:
+    """Return whether the restore that has begun includes the application's files."""
+    begun = STORE_RESTORE.read(root / DOT_HAOP)
+    return bool(begun and begun.snapshot)
 
 
 def variables_of_begun(start: Path) -> dict[str, str] | None:
@@ -69,6 +76,8 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
         digest=applied.digest(stored.files),
         is_new_cluster=not stored.files,
         next_step=application.next_step if application else "",
+        snapshot=planned.snapshot,
+        kept_files=tuple(planned.kept_files),
     )
     with defer_signals():
         init.create_backup_folder(init.Protection(str(planned.repository)))
@@ -123,8 +132,8 @@ def run(
             fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged if is_same else None
             cluster, assessment = up_from_backup(cluster, request, operator, report, prune=False, fit=fit)
     if begun.is_new_cluster:
-        return Restored(cluster, assessment, _about_new_cluster(cluster))
-    return Restored(cluster, assessment, begun.next_step)
+        return Restored(cluster, assessment, _about_new_cluster(cluster), begun)
+    return Restored(cluster, assessment, "" if begun.snapshot and options.with_files else begun.next_step, begun)
 
 
 def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:

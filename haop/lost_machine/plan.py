@@ -39,6 +39,7 @@ class Options:
     postgres: int | None = None
     image: str | None = None
     is_production: bool = False
+    with_files: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +52,8 @@ class Plan:
     files: Mapping[str, str] = field(repr=False)
     application: Application | None
     changes: Sequence[str]  # of the stored haop.toml
+    snapshot: str = ""  # see `StoreRestore`
+    kept_files: Sequence[str] = ()
 
     @property
     def spec(self) -> ClusterSpec:
@@ -92,7 +95,7 @@ def summary(stored: StoredProject) -> Iterator[str]:
     yield from (f"can be restored: {period}" for period in content.ranges)
 
 
-def project_folder(stored: StoredProject, start: Path) -> Path:
+def project_folder(stored: StoredProject, start: Path, *, has_files: bool = False) -> Path:
     """Return the project's folder: a subfolder, if `start` is an application's or has other projects' files."""
     name = stored.spec.name if stored.spec else new_cluster.name(stored)
     if identity.read_cluster_name(start) == name or STORE_RESTORE.exists(start / DOT_HAOP):
@@ -102,11 +105,13 @@ def project_folder(stored: StoredProject, start: Path) -> Path:
     if inner := application.folder_name(stored):
         return start / inner
     others = [each for each in start.iterdir() if each.suffix != ENV and each.name != "lost+found"]
-    return start / name if others else start
+    return start / name if others or has_files else start
 
 
-def make(stored: StoredProject, start: Path, root: Path, options: Options) -> Plan:
+def make(stored: StoredProject, start: Path, root: Path, options: Options, *, awaits_files: bool = False) -> Plan:
     """Return the plan for a new project in `root`; relative paths count from `start`.
+
+    With `awaits_files` the application's Compose files are yet to be restored, so the plan is only a first check.
 
     Raises:
         Refused: this machine has the project or its data already, or lacks something that the project needs.
@@ -125,11 +130,12 @@ def make(stored: StoredProject, start: Path, root: Path, options: Options) -> Pl
         files[edit.file] = edit.change(files[edit.file])
     if ID_KEY in env_file.values(files[ENV]):  # it names the state on one machine, and the old one may return
         files[ENV] = env_file.with_values(files[ENV], {ID_KEY: secrets.token_hex(8)})
-    found = application.plan(stored, files[CONFIG], root, options.image)
+    found = None if awaits_files else application.plan(stored, files[CONFIG], root, options.image)
     config = repository_edit(repository, root).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)
     init.check_config(files[CONFIG])
-    other_machine.require_empty_volume(parse_spec(files[CONFIG]))
+    if not awaits_files:
+        other_machine.require_empty_volume(parse_spec(files[CONFIG]))
     return Plan(
         stored=stored, root=root, repository=repository, files=files, application=found, changes=(*changes, *adapted)
     )

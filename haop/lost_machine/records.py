@@ -13,6 +13,8 @@ class StoreRestore:
     digest: str  # of the stored files from which the project was written
     is_new_cluster: bool  # the store had no configuration
     next_step: str = ""  # for the operator, once the database runs
+    snapshot: str = ""  # from which the application's files were restored
+    kept_files: tuple[str, ...] = ()  # that were here with other content
 
 
 STORE_RESTORE = Record(

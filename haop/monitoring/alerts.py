@@ -164,6 +164,7 @@ ALERTS = (
     Alert("HaopDeadlocks", "warning", 0, "Many deadlocks within an hour"),
     Alert("HaopCheckpointsForced", "warning", 15 * _MINUTE, "Most checkpoints are forced"),
     Alert("HaopBackupTooOld", "warning", 0, "The newest backup is too old"),
+    Alert("HaopFilesNotBackedUp", "warning", 15 * _MINUTE, "Files of the application have no recent backup"),
     Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive"),
     OTHER,
     TEST,

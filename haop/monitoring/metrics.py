@@ -132,6 +132,11 @@ def _scheduled(snapshot: Snapshot) -> bool:
     return isinstance(archive, Archive) and bool(archive.times)
 
 
+def _file_backup(snapshot: Snapshot) -> Samples:
+    if snapshot.slow and (at := snapshot.slow.assessment.files_backed_up_at):
+        yield {}, _seconds(at)
+
+
 def _backups(value: str) -> Callable[[Snapshot], Samples]:
     def samples(snapshot: Snapshot) -> Samples:
         if snapshot.slow and snapshot.slow.backups:
@@ -331,6 +336,12 @@ METRICS = (
         "When the newest usable backup began, if backups are scheduled.",
         (),
         lambda snapshot: _backups("newest")(snapshot) if _scheduled(snapshot) else (),
+    ),
+    Metric(
+        "haop_file_backup_timestamp_seconds",
+        "When the newest snapshot of the application's files began.",
+        (),
+        _file_backup,
     ),
     Metric("haop_archive_timestamp_seconds", "Time up to which all WAL is archived.", (), _backups("current")),
     Metric("haop_archive_free_bytes", "Free space on the disk of the archive.", (), _backups("free_bytes")),

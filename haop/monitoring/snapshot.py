@@ -190,7 +190,8 @@ class Snapshot:
         findings = tuple(sorted(self._status_findings, key=lambda finding: list(Severity).index(finding.severity)))
         sidecars = self.slow.assessment.sidecars if self.slow else {}
         found = health(self.status, findings, follows=self.spec.follows)
-        return Assessment(self.status, findings, found, sidecars, self.contact)
+        files_at = self.slow.assessment.files_backed_up_at if self.slow else None
+        return Assessment(self.status, findings, found, sidecars, self.contact, files_at)
 
     @property
     def is_complete(self) -> bool:

@@ -13,6 +13,7 @@ from haop.cluster.feature import stop_features
 from haop.endpoint import network
 from haop.engines import work
 from haop.errors import HaopError, Refused
+from haop.file_backup import setup as file_backup
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.move import adopted_service, checks, image, services
@@ -181,6 +182,7 @@ class _Move:
     def _start_new_cluster(self) -> status.Assessment:
         """Stop the old cluster's remaining services, and start all of the new one as `haop up` does."""
         services.stop_sidecars(self._old)
+        file_backup.hand_over(self._old.project, self._new.project)
         replacement.begin(self._new.project, "move")
         moved.set_departure(self._new.project, None)
         moved.set_arrival(self._new.project, None)

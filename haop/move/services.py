@@ -4,11 +4,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
 
 from haop.backup import post_restore
-from haop.backup.config import Archive, Offsite, archives
+from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.cluster import Cluster
 from haop.docker import compose, helpers
 from haop.endpoint import network
 from haop.errors import CommandFailed, HaopError, HostUnreachable
+from haop.file_backup.records import SELECTION
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME
 from haop.model.config.hosts import TUNNEL
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
@@ -107,6 +108,7 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
         return
     if service := spec.application.service:
         yield f"{service}: its container is replaced within about a second; then its clients wait for the hand-over"
+        yield _about_files(old.project, spec)
     if spec.endpoint and (name := spec.endpoint.network):
         names = ", ".join((PRIMARY_NAME, REPLICA_NAME, *spec.endpoint.aliases))
         yield f"[endpoint]: on this machine's network {name} these names lead to the new cluster: {names}"
@@ -120,6 +122,17 @@ def remarks(old: Cluster, new: Cluster) -> Iterator[str]:
             yield f"{NOTIFY_URLS}: exec:// gets no messages: the notifier's container lacks your program; replace it"
     elif secrets.get(HEARTBEAT):
         yield f"{HEARTBEAT}: no heartbeat is sent; over several hosts it needs [notify] or [monitoring]"
+
+
+def _about_files(old: Project, new: ClusterSpec) -> str:
+    """Say which copy the application's files have after a move to hosts."""
+    stay = "the application's files, such as uploads, stay on this machine"
+    if not archive_with_files(new.sidecars):
+        return f"{stay}, and have no copy; for one, set files = true under [backup], with [offsite]"
+    if Offsite.name in new.sidecars:
+        return f"{stay}, which goes on backing them up to the offsite store"
+    folder = selection.repository if (selection := SELECTION.read(old)) else "its folder for backups"
+    return f"{stay}, and so do their snapshots, in {folder}; for a copy elsewhere, add [offsite]"
 
 
 def _repository_location(spec: ClusterSpec) -> str | None:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import datetime
 from functools import partial
 from typing import TypeAlias
 
@@ -43,6 +44,7 @@ class Assessment:
     health: Health
     sidecars: Mapping[str, ServiceState]
     contact: Contact | None = None  # with the other machine
+    files_backed_up_at: datetime | None = None
     # Of a command that has replaced the data:
     warnings: tuple[str, ...] = ()
     refused_writes: tuple[Finding, ...] = ()  # also among the findings
@@ -141,7 +143,10 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
         findings = tuple(unfinished.with_usable_hints(cluster.project, findings))
     findings = tuple(sorted(findings, key=lambda finding: list(Severity).index(finding.severity)))
     contact = pairing.read_contact(cluster.project.records) if spec.has_link else None
-    return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact)
+    files_at = None
+    with suppress(HaopError, OSError):  # a finding says that the feature was not examined
+        files_at = next(filter(None, (each.files_backed_up_at(cluster) for each in hooks)), None)
+    return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact, files_at)
 
 
 def _feature_findings(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:

@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from typing import NoReturn
 
-from haop.backup.config import Archive
+from haop.backup.config import Archive, archive_with_files
 from haop.engines.nodes import Nodes
 from haop.errors import DeadlineExceeded, Refused
 from haop.model.config.container import NODE
@@ -71,8 +71,9 @@ class ObservingEngine(Nodes):
             yield Finding(code="restart-needed", severity=Severity.INFO, message=message)
 
     def check(self, services: Mapping[str, Service]) -> None:
-        """Record the container's definition, if the configuration that is applied next goes to the offsite store."""
-        if any(each.include_configuration for each in self.spec.sidecars.values()):
+        """Record the container's definition, if it goes to the offsite store, or leads to the files to back up."""
+        sidecars = self.spec.sidecars
+        if archive_with_files(sidecars) or any(each.include_configuration for each in sidecars.values()):
             definition.record(self.runtime)
 
     def converge(self, services: Mapping[str, Service], progress: Progress, *, accept_loss: bool = False) -> str:

@@ -8,6 +8,7 @@ from functools import partial
 
 from haop.cluster import Cluster, trends
 from haop.errors import HaopError
+from haop.file_backup.feature import FEATURE as FILE_BACKUP
 from haop.guard import failed_services, process
 from haop.guard.lifetime import Lifetime
 from haop.guard.problems import Problems, describe_error, run_supervised
@@ -28,6 +29,7 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
         "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
         "trends": partial(_sample_trends, cluster, until),
     }
+    threads |= {name: partial(work, cluster, until) for name, work in FILE_BACKUP.guard_threads(cluster).items()}
     if cluster.is_monitored:
         from haop.monitoring import of_guard  # noqa: PLC0415 - it takes memory
 

@@ -20,6 +20,7 @@ from haop.docker import helpers, volumes
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
+from haop.file_backup.mounts import Application
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE, ContainerSpec
 from haop.model.config.databases import SQL_NAME
@@ -49,6 +50,19 @@ class Plan:
     facts: ServerFacts
     has_roles: bool  # of haop, as from a project whose folder is lost
     roles: tuple[str, str] = _ROLES
+
+    @property
+    def application(self) -> Application | None:
+        return application_of(self.container, self.root, self.spec)
+
+
+def application_of(container: OldContainer, root: Path, spec: ClusterSpec) -> Application | None:
+    """Return the application around a database's container; None if Compose has not created that."""
+    if not (container.project and container.service):
+        return None
+    data = AdoptedVolume.of(container.mounts, container.environment.get("PGDATA", ""), spec.postgres)
+    volume = data.volume if data else None
+    return Application(root=root, spec=spec, project=container.project, database=container.service, data_volume=volume)
 
 
 def find_container(reference: str, base: Path) -> OldContainer:

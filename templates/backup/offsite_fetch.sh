@@ -277,3 +277,7 @@ discard() {
     cd "$repository"
     rm -rf backups wal abandoned points undone drilled tried unsound suspect periodic damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
 }
+
+has_files() {  # prints a line if the store has restic's repository with the application's files
+    list_store --files-only --include /config "store:$HAOP_STORE/haop-files/" 2>"$state/errors" || refuse_unreadable
+}

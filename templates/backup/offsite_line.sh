@@ -8,7 +8,7 @@
 # The file "relatives" names the clusters that upgrades have made of each other; they share a store.
 require_own_store() {  # sets upgraded, if the top of the store is that of a relative
     upgraded=
-    list_store --exclude '/haop-probe-*' "store:$HAOP_STORE/" >"$state/root" || return 1
+    list_store --exclude '/haop-probe-*' --exclude '/haop-files/**' "store:$HAOP_STORE/" >"$state/root" || return 1
     if [ ! -s "$state/root" ]; then
         upload "$repository/system_identifier" closed:system_identifier
         return

@@ -2,11 +2,12 @@
 
 chown_repository() {
     # Its files belong to another user if they were copied, or if the image was changed. A folder with foreign files keeps its owner.
+    # haop-files has the application's secrets, and stays root's.
     if [ -f "$HAOP_REPOSITORY/system_identifier" ] || [ -f "$HAOP_REPOSITORY/switching" ]; then
-        if [ "$(find "$HAOP_REPOSITORY" -maxdepth 2 ! -user postgres | head -n 1)" ]; then
-            find "$HAOP_REPOSITORY" ! -user postgres -exec chown -h postgres:postgres {} +
+        if [ "$(find "$HAOP_REPOSITORY" -maxdepth 2 -name haop-files -prune -o ! -user postgres -print | head -n 1)" ]; then
+            find "$HAOP_REPOSITORY" -name haop-files -prune -o ! -user postgres -exec chown -h postgres:postgres {} +
         fi
-    elif [ -z "$(find "$HAOP_REPOSITORY" -mindepth 1 -maxdepth 1 ! -name lost+found | head -n 1)" ]; then
+    elif [ -z "$(find "$HAOP_REPOSITORY" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name haop-files | head -n 1)" ]; then
         chown -h postgres:postgres "$HAOP_REPOSITORY"
     fi
 }

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands import protection_options
-from haop.cli.commands.protection_options import BackupOption, OffsiteOption
+from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, OffsiteOption
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from haop.adoption.plan import AdoptOptions
     from haop.adoption.repair import RepairPlan
     from haop.application.adoption_record import AdoptionRecord
+    from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
 
 _NODES = 2
@@ -63,6 +64,8 @@ def adopt(
     ] = None,
     backup: BackupOption = None,
     offsite: OffsiteOption = None,
+    backup_files: FilesOption = None,
+    exclude: ExcludeOption = None,
     stop_with_stack: Annotated[
         bool | None,
         typer.Option(help="Stop and start the nodes with the service; a terminal asks, with --yes the default is no."),
@@ -90,8 +93,8 @@ def adopt(
     and exits with code 2. On a terminal, and without --yes, it also asks for a folder for backups, for an address for
     alerts, and whether the nodes shall stop with your stack.
 
-    After haop protect, the cluster keeps that folder, its backups and its alerts. --offsite works as for haop protect,
-    also on a stack that is adopted already.
+    After haop protect, the cluster keeps that folder, its backups and its alerts. --offsite and --backup-files work as
+    for haop protect, also on a stack that is adopted already.
 
     Compose reads no override file with -f. If you give that option, or a script of the folder has it, haop appends its
     lines to a file that is read. For a service that is adopted, the command restores haop's lines and folder.
@@ -104,7 +107,7 @@ def adopt(
     Examples:
       haop adopt db --dry-run
       haop adopt db --backup /mnt/backups/shop
-      haop adopt db --backup /mnt/backups/shop --offsite s3://backups/shop
+      haop adopt db --backup /mnt/backups/shop --offsite s3://backups/shop --backup-files
       haop adopt db -f compose.yaml -f production.yaml
       haop adopt db --nodes 3
       haop adopt db --postgres 17
@@ -117,7 +120,10 @@ def adopt(
     if chosen := [action for action, is_given in actions.items() if is_given]:
         settings = (directory, name, first_port, database, passfile, postgres, image, backup, offsite, stop_with_stack)
         _require_single_action(
-            chosen, has_settings=bool(file) or nodes not in {None, _NODES} or any(each is not None for each in settings)
+            chosen,
+            has_settings=bool(file or exclude)
+            or nodes not in {None, _NODES}
+            or any(each is not None for each in (*settings, backup_files)),
         )
         _require_project(ctx, "nothing to undo: " if undo else "")
         if undo:
@@ -131,6 +137,7 @@ def adopt(
     from haop.adoption import plan as planning
     from haop.adoption.late_options import LateOptions
     from haop.application.adoption_record import AdoptionRecord
+    from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output import adopt as results
     from haop.cli.output.store_setup import with_plan
@@ -140,6 +147,7 @@ def adopt(
     backups = Path(os.path.realpath(folder(ctx) / os.path.expanduser(backup))) if backup else None  # noqa: PTH111 - it never raises
     late = LateOptions(nodes=nodes, backup=backups, name=name, database=database, first_port=first_port)
     store = OffsiteSetup(ctx, offsite, folder(ctx), may_ask=not (yes or as_json), dry_run=dry_run)
+    store.files = FilesSetup(backup_files, exclude or (), may_ask=not (yes or dry_run or as_json), as_json=as_json)
     if not directory and (lost := lost_folder.find_lost_folder(container, base)):
         _repair(
             repair.plan(lost.root, lost.record, files, lost), late, store, dry_run=dry_run, yes=yes, as_json=as_json
@@ -169,7 +177,7 @@ def adopt(
     elif not plan.was_protected:
         protection = protection_options.choose(backup, folder(ctx), root, may_ask=may_ask, warns=False)
         plan = planning.with_protection(plan, protection, has_store=offsite is not None)
-    _test_store(store, root, plan)
+    _plan_protection(store, root, plan)
     named_alone, haop = None if directory else container, request.command_prefix(root, plan)
     if isinstance(plan, AdoptionRecord) or dry_run or verbose or ctx.find_root().params["verbose"]:
         show(with_plan(results.planned(plan, named_alone, haop), store.plan), as_json)
@@ -199,7 +207,7 @@ def _run(
         request.run(root, plan, passwords, terminal, run, before_summary=lambda: store.turn_on(root))
 
 
-def _test_store(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
+def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
     from haop.adoption.facts import AdoptionPlan
     from haop.adoption.plan import system_identifier
     from haop.backup.store.setup import Owner
@@ -211,6 +219,25 @@ def _test_store(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Adoptio
         store.test(Owner(identifier=lambda: system_identifier(plan)))
     elif store.text is not None:
         store.test_for(Cluster.of(load_folder(root)))
+    _choose_files(store.files, root, plan)
+
+
+def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
+    from haop.adoption.facts import AdoptionPlan
+    from haop.file_backup.mounts import Application
+    from haop.model.config.spec import node_image
+    from haop.project import load_folder
+    from haop.protect.plan import application_of
+
+    if isinstance(plan, AdoptionPlan):
+        application = application_of(plan.container, root, plan.spec) if plan.override else None
+        if plan.was_protected:
+            files.choose_for(load_folder(root).spec, application, plan.container.image)
+        else:
+            files.choose(application, plan.protection.backup, plan.container.image)
+    elif files.is_wanted is not None or files.exclude:
+        project = load_folder(root)
+        files.choose_for(project.spec, Application.of(project), node_image(project.spec))
 
 
 def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> None:
@@ -260,13 +287,13 @@ def _repair(
 
     if not plan.lost:
         _warn_of_late_options(late, plan.root, plan.record)
-        _test_store(store, plan.root, plan.record)
+        _plan_protection(store, plan.root, plan.record)
     show(with_plan(results.repair_plan(plan, request.command_prefix(plan.root, plan.record)), store.plan), as_json)
     if plan.problem and not dry_run:
         request.run_repair(plan, Terminal(yes))
         if plan.lost:  # haop.toml was missing before
             _warn_of_late_options(late, plan.root, plan.record)
-            _test_store(store, plan.root, plan.record)
+            _plan_protection(store, plan.root, plan.record)
             show(with_plan(Result(), store.plan), as_json)
     if not dry_run:
         store.confirm_replacement(Terminal(yes))

@@ -17,6 +17,8 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from haop.cluster import Cluster
+
 
 _POINT = re.compile(r"[A-Za-z0-9._-]{1,60}")
 IdArgument = Annotated[str, typer.Argument(metavar="BACKUP", help="As haop backup list shows it.")]
@@ -40,17 +42,27 @@ def take(
     """Take a backup now, in addition to the scheduled ones; or list, verify, keep or remove backups.
 
     From PostgreSQL 17 on a backup has only what has changed since the last one. To restore one: haop restore.
+    If haop backs up the application's files, a snapshot of them follows.
 
     \b
-    Exit codes: 0 done, 1 failed, 2 refused.
+    Exit codes: 0 done, 1 failed, 2 refused, 3 the database is backed up, but not the files.
     """
     if ctx.invoked_subcommand:
         return
     from haop.backup import commands
 
-    backup = commands.take(open_cluster(ctx), Terminal(), full=full)
+    cluster = open_cluster(ctx)
+    backup = commands.take(cluster, Terminal(), full=full)
     kind = f"changes since {backup.parent}" if backup.parent else "full"
     show(f"backup {backup.id}: {backup.kibibytes / 1024:.0f} MiB, {kind}")
+    _take_snapshot(cluster, backup.id, full=full)
+
+
+def _take_snapshot(cluster: "Cluster", name: str, *, full: bool = False) -> None:
+    from haop.file_backup import commands as files
+
+    if summary := files.take_snapshot(cluster, name, Terminal(), full=full):
+        show(summary)
 
 
 @app.command("list")
@@ -72,16 +84,19 @@ def list_backups(
     """
     from haop.backup import commands
     from haop.cli.output import backup as results
+    from haop.file_backup import commands as files
+    from haop.system.clock import SYSTEM_CLOCK
 
     store_time = parse_store_time(store_as_of)
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     for finding in commands.retention_findings(cluster.project.spec):
         Terminal().warn(finding.message, finding.hint)
     if offsite or store_time:
-        show(results.offsite(commands.offsite_contents(cluster, store_time)), as_json)
+        listed = results.offsite(commands.offsite_contents(cluster, store_time))
     else:
         repository = commands.contents(cluster)
-        show(results.backups(repository, commands.previous_version_backups(cluster, repository)), as_json)
+        listed = results.backups(repository, commands.previous_version_backups(cluster, repository))
+    show(results.with_files(listed, None if store_time else files.status(cluster), SYSTEM_CLOCK.now()), as_json)
 
 
 app.command()(changes)
@@ -95,7 +110,7 @@ def verify(
     """Read every byte of backups and every record of the WAL, and report what is damaged.
 
     This shows that nothing has changed on the disk. Only a restore proves that a backup can be restored:
-    haop drill restore.
+    haop drill restore. Without BACKUP, it also reads all snapshots of the application's files, wherever they are.
 
     \b
     Exit codes: 0 no damage, 3 something is damaged.
@@ -105,17 +120,19 @@ def verify(
       haop backup verify
     """
     from haop.backup import commands
+    from haop.file_backup import commands as files
 
     cluster = open_cluster(ctx)
     verified, problems = commands.verify(cluster, ids or (), Terminal())
     if not ids and (former := commands.contents(cluster).former):
         hint = "to test them, restore a copy; the command is at the end of: haop backup list"
         Terminal().warn(f"the backups from before an upgrade were not read: {', '.join(former)}", hint)
-    for problem in problems:
+    of_files = [] if ids else files.verify(cluster, Terminal())
+    for problem in (*problems, *of_files):
         Terminal().remark(problem, "red")
-    if problems:
+    if problems or of_files:
         advice = "take a new backup: haop backup --full"
-        if commands.contents(cluster).health.restorable:
+        if not of_files and commands.contents(cluster).health.restorable:
             advice = "a sound backup leads to the present; the damage is reported until it is older than backup.keep"
         Terminal().remark(f"{advice}. What can be restored: haop backup list")
         raise typer.Exit(3)
@@ -154,7 +171,8 @@ def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
 def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     """Remove old backups now. The schedule does it after each backup.
 
-    Backups older than `keep` in haop.toml are removed, unless a newer backup needs them.
+    Backups older than `keep` in haop.toml are removed, unless a newer backup needs them. The snapshots of the
+    application's files go with them.
 
     \b
     Examples:
@@ -162,6 +180,7 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     """
     from haop.backup import commands
     from haop.backup.service import BackupService
+    from haop.file_backup import commands as files
 
     def ask(expired: "Sequence[str]") -> None:
         Terminal(yes).confirm(f"Remove the backups {', '.join(expired)}?")
@@ -173,6 +192,8 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
         return
     removed = commands.prune(services, ask)
     show(f"removed {', '.join(removed)}" if removed else "all backups are needed")
+    if snapshots := files.prune(cluster, Terminal()):
+        show(f"removed {snapshots} of the files' snapshots")
 
 
 def restore_point(
@@ -180,6 +201,8 @@ def restore_point(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Letters, digits, dots, dashes, underscores.")],
 ) -> None:
     """Name this point in time, to restore it later: before a migration, for example.
+
+    If haop backs up the application's files, it also takes a snapshot; if that fails, the exit code is 3.
 
     \b
     Examples:
@@ -196,3 +219,4 @@ def restore_point(
         hint = "take a backup: haop backup; then repeat this command"
         Terminal().warn("this point cannot be restored: no usable backup is older", hint)
     show(f"restore point {name}: {lsn}")
+    _take_snapshot(cluster, name)

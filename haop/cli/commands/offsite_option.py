@@ -1,6 +1,6 @@
 """`--offsite` of protect, adopt and init: the store is tested before the command's own work, and turned on after it."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import typer
@@ -11,6 +11,7 @@ from haop.backup.config import Archive
 from haop.backup.store import recovery_file, setup
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
 from haop.cli.commands import store_options
+from haop.cli.commands.files_option import FilesSetup
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cluster import Cluster
@@ -32,6 +33,7 @@ class OffsiteSetup:
     base: Path  # the folder in which the command was given
     may_ask: bool
     dry_run: bool = False
+    files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies both options
     plan: StorePlan | None = None
     result: StoreResult | None = None
 
@@ -72,7 +74,7 @@ class OffsiteSetup:
 
     def turn_on(self, root: Path) -> None:
         """Lock a project, give it the tested store, start the offsite service, and wait for the first copy."""
-        if not self.plan:
+        if not (self.plan or self.files.edit):
             return
         self.ctx.find_root().obj = root
         cluster = open_cluster(self.ctx, changing=self.ctx.info_name, reads=Reads.FOLDER)
@@ -85,12 +87,17 @@ class OffsiteSetup:
         if self.plan:
             cluster = setup.configure(cluster, self.plan)
             self.result = StoreResult(self.plan.access.url, recovery_file.path_of(cluster.project), has_backup=False)
-        return cluster
+        return self.files.configure(cluster)
 
     def await_copy(self, root: Path) -> None:
-        """Wait for the first copy of a project that runs with the store."""
-        if not self.result:
-            return
+        """Wait for the first copy of a project that runs with the store, and take the first snapshot of its files."""
+        if self.result:
+            self._await_backup(root)
+        if self.result or self.files.edit:
+            self.files.take_first_snapshot(root)
+
+    def _await_backup(self, root: Path) -> None:
+        assert self.result
         cluster, terminal, file = Cluster.of(load(root)), Terminal(), self.result.recovery_file
         with on_interrupt(terminal.remark, lambda: f"the copy goes on; keep this file elsewhere: {file}"):
             post_restore.take_first_backup(cluster, terminal)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from haop.cli.commands import protection_options
-from haop.cli.commands.protection_options import BackupOption, OffsiteOption
+from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, OffsiteOption
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
@@ -33,6 +33,8 @@ def protect(
     container: Annotated[str | None, typer.Argument(metavar="CONTAINER", help="Compose service or container.")] = None,
     backup: BackupOption = None,
     offsite: OffsiteOption = None,
+    backup_files: FilesOption = None,
+    exclude: ExcludeOption = None,
     name: Annotated[str | None, typer.Option(help="Name of haop's folder and containers; default: PROJECT-ha.")] = None,
     database: Annotated[
         str | None, typer.Option(help="Database of haop psql and of restored tables; default: POSTGRES_DB.")
@@ -57,6 +59,8 @@ def protect(
     OFFSITE_KEY_ID, OFFSITE_KEY and OFFSITE_ENDPOINT from the environment, or asks. It tests the store first, and ends
     with the recovery file: keep that file elsewhere.
 
+    --backup-files takes a snapshot of the application's folder and volumes each hour; you can add it later, too.
+
     For automatic failover, run haop adopt later: the same backups go on. After haop adopt --undo, this
     command goes on with the cluster's backups and alerts, and needs no --backup.
 
@@ -70,21 +74,27 @@ def protect(
       haop protect shop-postgres --backup /mnt/backups/shop --yes
       haop protect db --backup /mnt/backups/shop --offsite s3://backups/shop
       haop protect --offsite s3://backups/shop
+      haop protect --backup-files --exclude ./logs
       haop protect --accept-data
       haop protect --undo
     """
+    from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.project import location
     from haop.protect import command, ladder, plan
 
-    if (undo or accept_data) and ((undo and accept_data) or {backup, offsite, name, database} != {None}):
+    changes_files = backup_files is not None or bool(exclude)
+    if (undo or accept_data) and (
+        (undo and accept_data) or changes_files or {backup, offsite, name, database} != {None}
+    ):
         raise Refused(
             "--undo and --accept-data take no other settings, nor each other", hint="see: haop protect --help"
         )
-    if not (container or undo or accept_data or (offsite and not (backup or name))):
+    if not (container or undo or accept_data or ((offsite or changes_files) and not (backup or name))):
         raise Refused("name the Compose service or the container", hint=_EXAMPLE)
     base, found = folder(ctx), None
     store = OffsiteSetup(ctx, offsite, base, may_ask=not (yes or as_json), dry_run=dry_run)
+    store.files = FilesSetup(backup_files, exclude or (), may_ask=not (yes or dry_run or as_json), as_json=as_json)
     if container:
         found = plan.find_container(container, base)
         root = plan.project_folder(found, base, name, backup)
@@ -125,13 +135,17 @@ def protect(
 def _resume(cluster: "Cluster", store: "OffsiteSetup", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
-    from haop.protect import command
+    from haop.protect import command, plan
 
-    root = cluster.project.root
-    if store.text is not None:
+    root, spec = cluster.project.root, cluster.project.spec
+    changes_files = store.files.is_wanted is not None or store.files.exclude
+    if store.text is not None or changes_files:
         command.require_running(cluster)
     store.test_for(cluster)
     sentence = results.sentence(f"{root} protects {cluster.project.spec.container}", is_last=dry_run)
+    if changes_files:
+        container = command.runtime_of(cluster).server.client().container
+        store.files.choose_for(spec, plan.application_of(container, root, spec), container.image)
     show(with_plan(sentence, store.plan), as_json)
     if not dry_run:
         store.confirm_replacement(terminal)
@@ -147,7 +161,7 @@ def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSe
     from haop.operations import status
     from haop.project import load
 
-    if store.result:
+    if store.result or store.files.edit:
         cluster = Cluster.of(load(cluster.project.root))
         assessment = status.observe(cluster)
     show(with_result(results.protected(cluster, assessment), store.result), as_json)
@@ -178,6 +192,7 @@ def _begin(
     plan.require_own_backups(planned, protection.backup)
     init.require_room(planned.root, command.project_files(planned, protection))
     store.test(Owner(identifier=lambda: planned.facts.system))
+    store.files.choose(planned.application, protection.backup, planned.container.image)
     show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
@@ -207,6 +222,7 @@ def _go_on(
     store.test(Owner(project=undone.project, identifier=lambda: planned.facts.system))
     show(results.sentence(f"the backups and alerts of {undone.project.root.name} go on", is_last=False), as_json)
     protection = ladder.protection_of(undone.project.spec)
+    store.files.choose_for(undone.project.spec, planned.application, planned.container.image)
     show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")

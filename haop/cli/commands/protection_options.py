@@ -33,6 +33,15 @@ OffsiteOption = Annotated[
     str | None,
     typer.Option(metavar="URL", help="Store for an encrypted copy: s3://BUCKET/PREFIX or sftp://USER@HOST/FOLDER."),
 ]
+FilesOption = Annotated[
+    bool | None,
+    typer.Option(
+        help="Back up the application's folder and volumes, too; a terminal asks, with --yes the default is no."
+    ),
+]
+ExcludeOption = Annotated[
+    list[str] | None, typer.Option(metavar="NAME", help="Leave a volume or path out of that backup; repeatable.")
+]
 
 
 def choose(

@@ -51,6 +51,7 @@ UsernameOption = Annotated[
 ]
 
 
+_PATH = "Only this file or folder of the application, beside the present one; in a volume: VOLUME/PATH."
 _FROM = "After a lost machine: the offsite store (s3:// or sftp://), or its recovery file."
 _PRODUCTION = "With or after --from: this machine replaces production, and is no rehearsal."
 _BACKUP = "With --from: folder for backups on this machine; default: the former one, or a new one."
@@ -76,9 +77,11 @@ def restore(
     schema: SchemasOption = None,
     database: DatabaseOption = None,
     username: UsernameOption = None,
+    path: Annotated[str | None, typer.Option("--path", metavar="PATH", help=_PATH)] = None,
     source: Annotated[str | None, typer.Option("--from", metavar="URL", help=_FROM)] = None,
     production: Annotated[bool, typer.Option("--production", help=_PRODUCTION)] = False,
     backup: Annotated[str | None, typer.Option(metavar="DIR", help=_BACKUP)] = None,
+    no_files: Annotated[bool, typer.Option("--no-files", help="With --from: only the database.")] = False,
     line: LineOption = None,
     store_as_of: StoreTimeOption = None,
     image: Annotated[str | None, typer.Option(help="With --from: another image for the database.")] = None,
@@ -87,11 +90,12 @@ def restore(
     dry_run: DryRunOption = False,
     yes: YesOption = False,
 ) -> None:
-    """Restore a table, or the whole cluster, as it was at a point in time.
+    """Restore a table, a file, or the whole cluster, as it was at a point in time.
 
     With --table or --schema, current data do not change: the tables appear in a new schema to copy from.
     Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
     the primary are kept beside the new ones until you delete them; the applications connect as before.
+    The application's files stay as they are; --path brings one back.
 
     To find the commit for --before: haop backup changes. In a terminal and without --yes, --table needs no target:
     haop shows the table's last changes, and asks which one was the mistake.
@@ -100,6 +104,8 @@ def restore(
     and starts the database; by default in its latest state. The store's key and OFFSITE_PASSWORD come from the
     environment, from the recovery file in this folder, or from questions. Until you confirm that it replaces
     production, which --yes does not do, the project sends no heartbeat and deletes nothing in the store.
+    If the store has the application's files, they come back too, with its images. haop starts the application only
+    as production, or if you agree at a terminal.
 
     The backup and the WAL are verified first. If the target cannot be reached, haop says what is missing and changes
     nothing.
@@ -116,11 +122,14 @@ def restore(
       haop restore --table pages --database wiki --latest
       haop restore --to-name before-migration-42 --dry-run
       haop restore --latest
+      haop restore --path ./uploads/logo.png --to-time "2026-01-31 12:00"
       haop restore --from s3://backups/shop
       haop restore --from shop-recovery.env --production --yes
     """
     has_target = latest or {to_time, to_name, to_lsn, before} != {None}
     partial = bool(table or schema) or database is not None or username is not None
+    if path is not None and (partial or production or accept_loss or source is not None):
+        raise Refused("--path takes only a target", hint="for example: haop restore --path ./uploads --latest")
     if source is not None:
         from haop.cli.commands.restore_from import from_store
         from haop.lost_machine.plan import Options
@@ -132,11 +141,14 @@ def restore(
         request = restore_options.request(
             to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
         )
-        options = Options(backup=backup, postgres=postgres, image=image, is_production=production)
+        options = Options(
+            backup=backup, postgres=postgres, image=image, is_production=production, with_files=not no_files
+        )
         from_store(ctx, source, request, options, dry_run=dry_run, yes=yes)
         return
     of_from = {
         "--backup": backup,
+        "--no-files": no_files or None,
         "--line": line,
         "--store-as-of": store_as_of,
         "--image": image,
@@ -150,6 +162,9 @@ def restore(
         if has_target or partial or accept_loss or dry_run:
             raise Refused("without --from, --production only ends a rehearsal", hint="give no other option with it")
         confirm_production(ctx, yes=yes)
+        return
+    if path is not None:
+        _restore_path(ctx, path, parse_target(to_time, to_name, to_lsn, before, latest=latest), dry_run=dry_run)
         return
     target = None
     if has_target or not table or yes or not Terminal().can_answer:
@@ -260,6 +275,16 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool,
     assessment, old_data = request.restore_cluster(cluster, plan, Terminal(yes))
     show(results.recovered(plan.recovery, shown=shown))
     show(results.replaced(cluster, assessment, old_data))
+
+
+def _restore_path(ctx: typer.Context, path: str, target: "Target", *, dry_run: bool) -> None:
+    from haop.file_backup import single_path
+    from haop.model.text import one_line
+
+    planned = single_path.plan(open_cluster(ctx), path, folder(ctx), target, Terminal())
+    show(one_line(f"plan: restore {planned}" if dry_run else f"restored {planned} as {planned.run(Terminal())}"))
+    for remark in planned.chosen.remarks():
+        Terminal().remark(f"note: {remark}")
 
 
 def _restore_tables(

@@ -2,10 +2,13 @@
 
 import os
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
 import typer
 
 from haop.backup.from_backup import Request
+from haop.backup.recovery import Recovery
 from haop.cli.commands import store_options
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
@@ -14,10 +17,19 @@ from haop.cli.output import restore as results
 from haop.cli.output import show
 from haop.cli.output.cluster import started
 from haop.errors import Refused
-from haop.lost_machine import command, plan, stored
+from haop.lost_machine import command, files, plan, stored, whole_application
+from haop.lost_machine.files import FilesPlan
+from haop.project import load_folder
+from haop.system.tolerance import tolerated
 from haop.unreplicated import unlogged
 
 _REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
+_START = {
+    True: "start the application",
+    False: "start the application only if you agree, which --yes alone does not do",
+}
+_ASK_PRODUCTION = "Does this machine replace production? For a rehearsal, answer no."
+_ASK_START = "Start the application at the end? It may send real mail, and run its jobs."
 
 
 def from_store(
@@ -34,29 +46,53 @@ def from_store(
     access = store_options.access(source, start, "--from", may_ask=not yes, needs_password=True, of_project=known)
     found = stored.read(access, request, terminal)
     show("\n".join(plan.summary(found)))
-    root = plan.project_folder(found, start)
-    planned = None if command.has_begun(root) else plan.make(found, start, root, options)
+    snapshot = files.find(found, request, terminal) if options.with_files else None
+    root = plan.project_folder(found, start, has_files=bool(snapshot))
+    planned = None if command.has_begun(root) else plan.make(found, start, root, options, awaits_files=bool(snapshot))
     if not planned and options.image and found.spec and found.spec.container:
         raise Refused(
             "--image: the restore has begun", hint="name the image in the Compose file, and leave that option out"
         )
+    of_files = None
+    if snapshot and (planned or command.has_restored_files(root)):
+        of_files = files.plan(snapshot, root, planned.spec if planned else load_folder(root).spec)
     lines = [*planned.lines()] if planned else [f"go on with the restore of {found.target} in {root}"]
+    if planned and of_files:
+        of_files.require_unused()
+        lines += [*of_files.lines(), *([_START[options.is_production]] if found.files else [])]
     show("\n  ".join(("plan:", *lines, *([_REHEARSAL] if planned and not options.is_production else []))))
     if dry_run:
         return
     terminal.confirm("Restore it on this machine?")
+    is_production = options.is_production or bool(planned and not yes and terminal.allows(_ASK_PRODUCTION))
+    starts = options.is_production or bool(of_files and found.files and not yes and terminal.allows(_ASK_START))
     if planned:
-        question = "Does this machine replace production? For a rehearsal, answer no."
-        command.write_project(planned, is_production=options.is_production or (not yes and terminal.allows(question)))
-    done = command.run(root, found, request, options, terminal, report=lambda each: show(results.recovered(each)))
+        if of_files:
+            planned = whole_application.restore_files(of_files, planned, start, options, terminal)
+        command.write_project(planned, is_production=is_production)
+    done = command.run(root, found, request, options, terminal, report=partial(_after_recovery, of_files))
+    _finish(done, start, terminal, of_files, starts=starts)
+
+
+def _after_recovery(of_files: FilesPlan | None, recovery: Recovery) -> None:
+    show(results.recovered(recovery))
+    if of_files:
+        with tolerated("the uploads between the snapshot and the target were not restored"):
+            of_files.add_last_uploads(recovery, Terminal())
+
+
+def _finish(
+    done: command.Restored, start: Path, terminal: Terminal, of_files: FilesPlan | None, *, starts: bool
+) -> None:
     for finding in unlogged.warnings(done.cluster, "after a restore"):
         terminal.warn(finding.message)
     for kept in start.glob("*recovery*.env"):
         terminal.caution(
             f"take {kept.name} out of this folder, where git or an image's build could pick its secrets up"
         )
+    last = whole_application.finish(done.cluster, of_files, done.begun, terminal, starts=starts) if of_files else ""
     result = started(done.cluster, done.assessment)
-    show(result._replace(text=[*result.text, *filter(None, [done.next_step])]))
+    show(result._replace(text=[*result.text, *filter(None, [done.next_step, last])]))
 
 
 def confirm_production(ctx: typer.Context, *, yes: bool) -> None:

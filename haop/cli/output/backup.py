@@ -1,12 +1,15 @@
 """The result of `haop backup list`. Pure."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
 
 from rich.table import Table
 
 from haop.backup.previous_version import copy_command
 from haop.backup.repository import Backup, Lineage, Repository, local_time
 from haop.cli.output import Part, Result, styled
+from haop.file_backup.records import Status
+from haop.model.text import elapsed, size
 
 
 def backups(repository: Repository, previous: Sequence[Lineage]) -> Result:
@@ -33,6 +36,20 @@ def offsite(lineages: Sequence[Lineage]) -> Result:
     ]
     empty = "the offsite store has no backups"
     return Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
+
+
+def with_files(result: Result, status: Status | None, now: datetime) -> Result:
+    """Return a list of backups, followed by the age of the newest snapshot of the application's files."""
+    if not status:
+        return result
+    assert isinstance(result.document, Mapping)
+    at, line = datetime.fromtimestamp(status.taken_at, UTC), "files: no snapshot yet; to take one now: haop backup"
+    if status.taken_at:
+        line = f"files: {status.files} with {size(status.bytes)}, in {status.destination}; "
+        line += f"the newest snapshot is of {local_time(at)}, {elapsed(at, now)} ago"
+    notes = ["the store refuses deletions, so no snapshot of the files expires"] * status.refuses_deletion
+    facts = {"at": at.isoformat() if status.taken_at else None, "count": status.files, "bytes": status.bytes}
+    return Result([*result.text, line, *notes], {**result.document, "files": facts})
 
 
 def _lineage_text(lineage: Lineage, *, offsite: bool) -> Iterator[Part]:

@@ -9,6 +9,7 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from haop.backup.config import archive_with_files
 from haop.cli.output import Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.model.application_report import FilesReport
@@ -82,6 +83,7 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
         **({"container": asdict(spec.container)} if spec.container else {}),
         **({"follow": _contact_document(assessment.contact)} if assessment.contact else {}),
+        **({"files_backed_up_at": at.isoformat()} if (at := assessment.files_backed_up_at) else {}),
         "findings": findings_document(assessment.findings),
     }
 
@@ -179,6 +181,11 @@ def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
         )
         style = "green" if service.state is State.RUNNING and not service.remark else "red"
         yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
+    if archive_with_files(spec.sidecars):
+        at = assessment.files_backed_up_at
+        yield Text.assemble(
+            ("files ", "bold"), f"backed up {elapsed(at, assessment.status.at)} ago" if at else "not backed up yet"
+        )
     services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
     if images := dict.fromkeys(short_image(service.image) for service in services.values() if service.image):
         yield Text(f"images: {' · '.join(images)}", "dim")

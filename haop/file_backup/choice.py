@@ -1,0 +1,111 @@
+"""Chooses the snapshots whose files fit the database at a recovery target. Pure."""
+
+import math
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from haop.backup import choice
+from haop.backup.choice import Route, Target
+from haop.backup.repository import Repository, local_time
+from haop.file_backup.protocol import NAME, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.model.lsn import Lsn
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """The snapshot to restore, and the one after it."""
+
+    snapshot: Snapshot
+    following: Snapshot | None = None
+    until: float | None = None  # the target's time; None for an LSN, whose time only the WAL has
+    is_exact: bool = False  # the snapshot was taken for the target
+
+    def remarks(self) -> Iterator[str]:
+        """Yield how the files may differ from those at the target."""
+        began, until = self.snapshot.began, self.until
+        if REPAIRED in self.snapshot.tags:
+            yield "this snapshot was damaged: some of its files are missing or incomplete"
+        if self.is_exact:
+            return
+        if until is not None and until < began:
+            yield f"no snapshot is older than the target, so the files are those of {moment(began)}"
+            return
+        period = f"from {moment(began)} to the target"
+        if until is not None:
+            period = f"from {moment(began)} to {moment(until)} ({math.ceil((until - began) / 60)} min)"
+        if self.following:
+            yield (
+                f"new uploads {period} come from the next snapshot, of {moment(self.following.began)}; "
+                "one that was changed or deleted by then may be missing"
+            )
+        else:
+            yield f"uploads and other changes of files {period} may be missing"
+
+
+def moment(seconds: float) -> str:
+    """Format seconds since 1970 in the operator's time zone."""
+    return local_time(datetime.fromtimestamp(seconds, UTC))
+
+
+def of_cluster(snapshots: Sequence[Snapshot], cluster_id: str | None, begun: datetime | None) -> list[Snapshot]:
+    """Return a cluster's own snapshots, and those of its predecessors.
+
+    A rehearsal and a lost machine that has returned write to the same store. `begun` is the start of its line.
+    """
+    first = min((each.began for each in snapshots if each.cluster_id == cluster_id), default=None)
+    starts = filter(None, (first, begun.timestamp() if begun and cluster_id else None))
+    start = max(starts, default=math.inf)
+    return [
+        each
+        for each in snapshots
+        if each.cluster_id == cluster_id or (each.began < start and REHEARSAL not in each.tags)
+    ]
+
+
+def at_time(snapshots: Sequence[Snapshot], time: float) -> Choice:
+    """Choose the last snapshot that was complete at a time; else the first one."""
+    index = max((index for index, each in enumerate(snapshots) if each.ended <= time), default=0)
+    following = snapshots[index + 1] if index + 1 < len(snapshots) and snapshots[index].began < time else None
+    return Choice(snapshots[index], following, time)
+
+
+def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repository, end: datetime) -> Choice:
+    """Choose among the snapshots, of which there is at least one. `end` is the time of the latest state.
+
+    Raises:
+        Refused: the database's backups have no such name or LSN.
+    """
+    if target.time:
+        return at_time(snapshots, target.time.timestamp())
+    if target == Target():
+        if backups.ended:  # a later version of the database has the later files
+            return at_time(snapshots, backups.ended.timestamp())
+        return Choice(snapshots[-1], until=max(end.timestamp(), snapshots[-1].ended))
+    route = choice.find_route(backups, target, end)
+    if not target.name:
+        limit = backups.ended.timestamp() if backups.ended else math.inf
+        earlier = [each.ended for each in snapshots if each.began < limit and _precedes(each, route)]
+        chosen = at_time(snapshots, max([_known_time(backups, route), *earlier]))
+        return Choice(chosen.snapshot, chosen.following)
+    times = [each.at for each in backups.points if each.name == target.name]
+    time = (times or [each.ended for each in backups.backups if each.id == target.name])[-1].timestamp()
+    own = next((each for each in snapshots if each.tags.get(NAME) == target.name and each.ended >= time), None)
+    return Choice(own, until=time, is_exact=True) if own else at_time(snapshots, time + 1)  # whole seconds are stored
+
+
+def _precedes(snapshot: Snapshot, route: Route) -> bool:
+    with suppress(KeyError, ValueError):
+        timeline, _, text = snapshot.tags[WAL_POSITION].partition(":")
+        return route.lsn is not None and (lsn := Lsn.parse(text)) <= route.lsn and route.history.has(int(timeline), lsn)
+    return False
+
+
+def _known_time(backups: Repository, route: Route) -> float:
+    """Return the latest time that certainly precedes the route's LSN."""
+    assert route.lsn
+    points = (
+        each.at for each in backups.points if each.lsn <= route.lsn and route.history.has(each.timeline, each.lsn)
+    )
+    return max([*points, *(each.ended for each in route.backups)]).timestamp()

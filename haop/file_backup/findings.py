@@ -1,0 +1,52 @@
+"""The findings about the backup of the application's files. Pure."""
+
+from collections.abc import Iterator
+
+from haop.file_backup.records import Status
+from haop.file_backup.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
+from haop.model.text import elapsed_seconds
+
+_GRACE_SECONDS = 900
+_PROBLEMS = {
+    SNAPSHOT: ("the application's files were not backed up", "haop backup"),
+    INCOMPLETE: ("the newest snapshot of the application's files is not complete", "haop backup"),
+    PRUNE: ("expired snapshots of the application's files were not removed", "haop backup prune"),
+    TEST: ("the snapshots of the application's files were not tested", "haop backup verify"),
+}
+
+
+def assess(status: Status, interval: float, now: float, *, is_local: bool) -> Iterator[Finding]:
+    """Yield the findings. `is_local`: this machine takes the snapshots."""
+    where = "" if is_local else f"on {status.machine or 'the machine of the application'}: "
+    for job, (consequence, command) in _PROBLEMS.items():
+        if problem := status.problems.get(job):
+            yield Finding(
+                code="file-backup-failed",
+                severity=Severity.WARNING,
+                message=f"{consequence}: {problem}",
+                hint=f"haop tries again by itself; to try at once, {where or 'run: '}{command}",
+            )
+    if now - max(status.taken_at, status.resumed_at) > 2 * interval + _GRACE_SECONDS:
+        age = f"for {elapsed_seconds(now - status.taken_at)}" if status.taken_at else "yet"
+        yield Finding(
+            code="file-backup-old",
+            severity=Severity.WARNING,
+            message=f"the application's files have not been backed up {age}",
+            hint=Hint(f"{where}haop up; then: haop backup", "up"),
+        )
+    if status.damage:
+        yield Finding(
+            code="file-backup-damaged",
+            severity=Severity.ERROR,
+            message=f"the snapshots of the application's files are damaged: {status.damage}",
+            hint=f"store the files again, {where or 'with: '}haop backup --full",
+        )
+    if status.new_mounts:
+        yield Finding(
+            code="file-backup-new-mount",
+            severity=Severity.WARNING,
+            message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
+            hint=Hint(f"add any that you do not need to exclude under [backup]; then {where}haop up", "up"),
+        )

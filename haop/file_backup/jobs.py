@@ -1,0 +1,153 @@
+"""Runs one job of restic in a temporary container, so that nothing holds memory or a volume between jobs."""
+
+import json
+import secrets
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, TypeVar
+
+from haop.backup.config import Offsite
+from haop.docker import compose, file_jobs, file_workers
+from haop.docker.containers import IDENTITY, Containers
+from haop.docker.volumes import INTERNAL
+from haop.errors import HaopError
+from haop.file_backup.manifest import ROOT
+from haop.file_backup.protocol import BACKUPS, CACHE, JOB_FILE, WORK, ListSnapshots, ReadManifest, Restore, Store
+from haop.guard import config as guard
+from haop.model.text import one_line, shortened
+from haop.state.record import converted
+from haop.system import package
+from haop.system.progress import Progress
+
+T = TypeVar("T")
+
+OWN_FILES = "/run/secrets"  # where the guard and the timer have haop's package
+# To read every file and keep its owner; and to copy a SQLite file as its owner.
+_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETGID", "SETUID", "SYS_CHROOT")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileRepository:
+    """restic's repository of one project: in the offsite store, or else in the folder for backups."""
+
+    cluster: str
+    cluster_id: str
+    store: Store | None
+    folder: str | None = None
+
+    @property
+    def description(self) -> str:
+        """The place of the repository, for the operator."""
+        return f"the offsite store {self.store.path}" if self.store else str(self.folder)
+
+    def is_busy(self) -> bool:
+        """Return whether a job that writes is running."""
+        docker = Containers("", None)
+        with closing(docker.client):
+            return file_workers.running_version(docker, container_name(self.cluster)) is not None
+
+    def run(
+        self,
+        job: Any,
+        result: type[T],
+        report: Callable[[str], None],
+        *,
+        read_only: Mapping[str, str] | None = None,
+        writable: Mapping[str, str] | None = None,
+    ) -> T:
+        """Run a job of `protocol.py` with these mounts. A job that writes waits for the one before it.
+
+        Raises:
+            HaopError: the job has failed.
+        """
+        docker, answer = Containers(self.cluster, self.cluster_id), dict[str, Any]()
+        request = {"kind": type(job).__name__, "job": job, "store": self.store}
+        files = {
+            JOB_FILE: json.dumps(request, default=asdict).encode(),
+            package.ARCHIVE: package.archive_for(Path(OWN_FILES, package.ARCHIVE)),
+        }
+
+        def receive(line: bytes) -> None:
+            with suppress(ValueError):  # a kill has cut the line short
+                answer.update(json.loads(line))
+            if "progress" in answer:
+                report(answer.pop("progress"))
+
+        with closing(docker.client):
+            worker = self._worker(docker, job, {**(read_only or {})}, {**(writable or {})})
+            last_error = file_jobs.run(docker, worker, WORK, files, receive=receive, report=report)
+        if "result" not in answer:
+            reason = answer.get("error") or last_error or "its container was killed, or ran out of memory"
+            raise HaopError(shortened(one_line(reason)), hint="haop explain file-backup-failed")
+        return converted(answer["result"], result)
+
+    def _worker(
+        self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
+    ) -> file_workers.Worker:
+        is_reading = isinstance(job, ListSnapshots | ReadManifest | Restore)
+        if not is_reading:
+            name, cache = container_name(self.cluster), cache_volume(self.cluster)
+            file_workers.ensure_volume(docker, cache, {IDENTITY: self.cluster_id, INTERNAL: "true"})
+            writable[cache] = CACHE
+        else:
+            name = f"{self.cluster}-file-{'restore' if isinstance(job, Restore) else secrets.token_hex(4)}"
+        network = "none"
+        if self.store:  # that of the offsite service
+            network = self.cluster if docker.have_networks(self.cluster) else "bridge"
+        elif self.folder and is_reading:
+            read_only[self.folder] = BACKUPS
+        elif self.folder:
+            read_only.pop(self.folder, None)
+            writable[self.folder] = BACKUPS
+        return file_workers.Worker(
+            name=name,
+            image=guard.image()["image"],
+            argv=("python3", "-PBu", "-m", "haop.file_backup.worker"),
+            capabilities=_CAPABILITIES,
+            network=network,
+            read_only=read_only,
+            writable=writable,
+            required=[self.folder] if self.folder else [],
+            scratch=(WORK, ROOT),
+            hostname=self.cluster_id,
+            environment={"PYTHONPATH": f"{WORK}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **guard.time_scale()},
+        )
+
+
+def container_name(cluster: str) -> str:
+    """Return the name of the container that writes to the repository. Docker lets only one have it."""
+    return f"{cluster}-file-backup"
+
+
+def cache_volume(cluster: str) -> str:
+    """Return the name of the volume with restic's cache, which has no content of any file."""
+    return f"{cluster}_haop_restic_cache"
+
+
+def store_of(offsite: Offsite, variables: Mapping[str, str], as_of: datetime | None = None) -> Store:
+    """Return the store of `[offsite]`, with its secrets from the variables of `.env`."""
+    key_id, key, password = (variables.get(name, "") for name in Offsite.keys)
+    unit = {"k": 1, "M": 2**10, "G": 2**20}.get(offsite.limit[-1], 0)
+    return Store(
+        path=offsite.store,
+        sftp=offsite.sftp,
+        host_keys=offsite.host_keys,
+        endpoint=offsite.endpoint,
+        region=offsite.region,
+        upload_kibibytes=round(float(offsite.limit.rstrip("kMG")) * unit),
+        key_id=key_id,
+        key=key,
+        password=password,
+        as_of=as_of.astimezone(UTC).isoformat() if as_of else "",
+    )
+
+
+def provide_image(progress: Progress) -> None:
+    """Build the guard's image, which has restic, if this machine lacks it."""
+    image = guard.image()
+    if not Containers("", None).has_image(image["image"]):
+        with progress.step("build the image with restic") as report:
+            compose.build(image["image"], guard.image_folder(), image["arguments"], report)

@@ -1,0 +1,73 @@
+"""What each snapshot says about itself. The paths and the names of the fields are a stored format. Pure."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+from typing import Any
+
+from haop.model.application_report import Image
+
+ROOT = "/files"  # of each snapshot
+MANIFEST = f"{ROOT}/manifest.json"
+SQLITE_COPIES = f"{ROOT}/sqlite"  # it repeats the paths below `ROOT`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mount:
+    """A folder, volume or single file of the application."""
+
+    name: str  # ".", "./uploads", "/srv/media", or a volume's key in the Compose file
+    source: str  # as `DeclaredMount` has it, valid on any machine
+    location: str  # on the machine that took the snapshot: a path without symbolic links, or a volume's name
+    is_file: bool = False
+    is_data: bool = False  # a service that is no database writes to it, and it is no folder of code
+    is_external: bool = False
+    is_private: bool = False  # a folder above it keeps other users out
+    users: tuple[int, ...] = ()  # of the services that mount it
+
+    @property
+    def path(self) -> str:
+        """The path in a snapshot."""
+        return snapshot_path(self.location)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Manifest:
+    """The application at the time of a snapshot."""
+
+    project: dict[str, Any]  # the fields of `ComposeProject`
+    project_name: str  # as `DeclaredProject` has it
+    database: str  # the service
+    user: int  # the operator
+    group: int
+    mounts: tuple[Mount, ...]
+    left_out: tuple[str, ...] = ()  # the names of mounts and paths that have files of the application, too
+    images: Mapping[str, Image] = field(default_factory=dict)  # of each service's container
+    running: tuple[str, ...] = ()  # services
+    sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
+    database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
+
+    def mount_of(self, path: str) -> Mount:
+        """Return the innermost mount that has this path of the snapshot."""
+        around = (each for each in self.mounts if f"{path}/".startswith(f"{each.path}/"))
+        return max(around, key=lambda each: len(each.location))
+
+
+def snapshot_path(location: str) -> str:
+    """Return the path that a snapshot has for a path of the machine, or for a volume.
+
+    >>> snapshot_path("/srv/shop"), snapshot_path("shop_uploads")
+    ('/files/host/srv/shop', '/files/volumes/shop_uploads')
+    """
+    return f"{ROOT}/host{location}" if location.startswith("/") else f"{ROOT}/volumes/{location}"
+
+
+def sqlite_copy_path(path: str) -> str:
+    """Return the path of the consistent copy of a SQLite file in a snapshot."""
+    return SQLITE_COPIES + path.removeprefix(ROOT)
+
+
+def outermost(mounts: Iterable[Mount]) -> list[Mount]:
+    """Return the mounts that lie in no other. Docker gets only these: an inner one may have become a link."""
+    by_path = {PurePosixPath(each.path): each for each in mounts}
+    return [each for path, each in by_path.items() if by_path.keys().isdisjoint(path.parents)]

@@ -1,0 +1,209 @@
+"""Finds the application's mounts as a follower does, and selects those that are backed up. Changes nothing."""
+
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import Any, Self
+
+from haop.application import data_mounts, declared, mount_limits, path_origins, without_override
+from haop.application.adoption_record import AdoptionRecord
+from haop.application.compose_project import ComposeProject
+from haop.application.data_mounts import SERVICE, DataMount
+from haop.application.declared import ComposeLocation, DeclaredProject
+from haop.application.mount_limits import MountLimits, is_in
+from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
+from haop.application.omissions import WITH_FILES, Omission
+from haop.application.override import Override
+from haop.application.override_record import override_of
+from haop.docker.containers import Containers
+from haop.errors import CommandFailed, Refused
+from haop.file_backup.manifest import Manifest, Mount
+from haop.file_backup.records import Selection
+from haop.file_sync.survey import service_users
+from haop.model.config.spec import ClusterSpec
+from haop.project import Project
+from haop.state.core.configuration import PROTECTED_CONTAINER
+
+EXCLUDED = "excluded"
+_OF_HAOP = (Omission.DATABASE_DATA, Omission.BACKUPS, Omission.HAOP_FILES)
+_PROJECT_FILES = (".git", "Dockerfile", "Gemfile", "package.json", "manage.py", "pyproject.toml", "requirements.txt")
+_DATABASE_IMAGE = re.compile(
+    r"(^|/)(redis|valkey|keydb|dragonfly|mysql|mariadb|percona|mongo|postgres|postgis|pgvector|timescale|clickhouse"
+    r"|elasticsearch|opensearch|meilisearch|typesense|solr|qdrant|influxdb|couchdb|cassandra|neo4j|rabbitmq|kafka)"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Application:
+    """The Compose project whose database haop protects or has adopted, or is about to."""
+
+    root: Path  # haop's project folder
+    spec: ClusterSpec
+    project: ComposeProject
+    database: str  # the service
+    data_volume: str | None
+    override: Override | None = None
+
+    @classmethod
+    def of(cls, project: Project) -> Self | None:
+        """Return the application of a project; None if its database is no Compose service of this machine."""
+        root, spec = project.root, project.spec
+        if spec.container:
+            found = PROTECTED_CONTAINER.read(project) or {}
+            if not (found.get("project") and (service := spec.container.service)):
+                return None
+            compose = ComposeProject(**found["project"])
+            return cls(root=root, spec=spec, project=compose, database=service, data_volume=found["volume"])
+        if not (override := override_of(project)):
+            return None
+        volume = adoption.taken.volume if (adoption := AdoptionRecord.read(root)) else None
+        compose, service = override.project, override.service
+        return cls(root=root, spec=spec, project=compose, database=service, data_volume=volume, override=override)
+
+    def declarations(self) -> DeclaredProject:
+        """Return the services and mounts of the user's Compose files. Refuses if Compose cannot read them."""
+        try:
+            if self.override:
+                return without_override.declarations(self.override)
+            return declared.read(self.project, self.database)
+        except (CommandFailed, OSError, UnicodeError) as error:
+            hint = f"in {self.project.folder}, this must work: docker compose config"
+            raise Refused(f"haop cannot find the application's files: {error}", hint=hint) from error
+
+
+def select(application: Application, repository: str, exclude: Sequence[str], earlier: Selection | None) -> Selection:
+    """Return the mounts to back up. `earlier` adds what a stopped service or a former cluster no longer shows."""
+    stack, site, docker = application.declarations(), ComposeLocation.of(application.project), Containers("", None)
+    limits = _limits(application, stack, repository, earlier)
+    containers = data_mounts.containers_of(docker, site)
+    others = [each for each in containers if each["Labels"].get(SERVICE) != application.database]
+    folders, omitted = data_mounts.classify_mounts(stack, site, limits, others)
+    users = {
+        name: {*service_users(docker, service, [each for each in others if each["Labels"].get(SERVICE) == name])}
+        for name, service in stack.services.items()
+    }
+    found = [_folder(each, stack, users, earlier) for each in folders]
+    found += _single_files(application.project, stack, limits, omitted, users)
+    chosen = tuple(each for each in found if not is_excluded(each.name, exclude))
+    omitted |= {each.name: EXCLUDED for each in found}
+    omitted = {name: why for name, why in omitted.items() if all(each.name != name for each in chosen)}
+    locations = [each.location for each in chosen]
+    unused = unused_entries(exclude, [each.name for each in found])
+    left_out = [name for name, why in omitted.items() if why in WITH_FILES]
+    known = {*limits.closed, *limits.system, *(each.location for each in found)}
+    known |= {site.real(each.volume or each.source) for each in stack.mounts if each.source}
+    known |= {source for each in others for source in mounted(each)}
+    return Selection(
+        manifest=Manifest(
+            project=asdict(application.project),
+            project_name=stack.project,
+            database=application.database,
+            user=os.geteuid(),
+            group=os.getegid(),
+            mounts=chosen,
+            left_out=(*left_out, *(each for each in exclude if each not in unused)),
+        ),
+        private=tuple(
+            sorted(limits.private(locations) | mount_limits.paths_inside((m.location for m in found), locations))
+        ),
+        omitted=omitted,
+        known=tuple(sorted(known)),
+        closed={path: why for path, why in limits.closed.items() if why in _OF_HAOP},
+        databases=tuple(each.mount.name for each in folders if _is_of_database(each, stack)),
+    )
+
+
+def mounted(container: Mapping[str, Any]) -> list[str]:
+    """Return the paths and the named volumes that a listed container mounts."""
+    sources = (each.get("Name") or each["Source"] for each in container["Mounts"] if each["Type"] in {"bind", "volume"})
+    return [each for each in sources if not data_mounts.is_anonymous(each)]
+
+
+def new_mounts(selection: Selection, containers: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
+    """Return the paths and volumes that the application's containers have mounted since the selection."""
+    others = (each for each in containers if each["Labels"].get(SERVICE) != selection.manifest.database)
+    sources = {source for each in others for source in mounted(each)}
+    return tuple(sorted(each for each in sources if not any(is_in(each, known) for known in selection.known)))
+
+
+def _limits(
+    application: Application, stack: DeclaredProject, repository: str, earlier: Selection | None
+) -> MountLimits:
+    own = (each for each in stack.mounts if each.service == application.database)
+    data = next((each.source for each in own if is_in(each.target, "/var/lib/postgresql")), "")
+    volume = application.data_volume or ComposeLocation.of(application.project).real(data)
+    limits = mount_limits.detect_limits(
+        application.root, application.spec, application.project, data_volume=volume, repositories=[repository]
+    )
+    return replace(limits, closed={**(earlier.closed if earlier else {}), **limits.closed})
+
+
+def _folder(
+    found: DataMount, stack: DeclaredProject, users: Mapping[str, set[int]], earlier: Selection | None
+) -> Mount:
+    name = found.mount.name
+    before = (each.users for each in (earlier.manifest.mounts if earlier else ()) if each.name == name)
+    return Mount(
+        name=name,
+        source=found.leads_to,
+        location=found.location,
+        is_data=_is_written(name, stack) and not (_is_code(found) or _is_of_database(found, stack)),
+        is_external=found.mount.is_external,
+        is_private=found.is_private,
+        users=tuple(sorted(set[int]().union(*before, *(users.get(each, ()) for each in found.services)))),
+    )
+
+
+def _is_written(name: str, stack: DeclaredProject) -> bool:
+    return any(
+        os.path.normpath(volume["target"]) == mount.target and not volume.get("read_only")
+        for mount in stack.mounts
+        if mount.name == name
+        for volume in stack.services.get(mount.service, {}).get("volumes", ())
+    )
+
+
+def _is_code(found: DataMount) -> bool:
+    """Return whether a mount is the Compose folder or a program's source, whose templates are code, too."""
+    has_source = found.location.startswith("/") and any(
+        os.path.lexists(f"{found.location}/{n}") for n in _PROJECT_FILES
+    )
+    return found.mount.name == COMPOSE_FOLDER or has_source
+
+
+def _is_of_database(found: DataMount, stack: DeclaredProject) -> bool:
+    images = (stack.services[each]["image"] for each in found.services if each)
+    return any(map(_DATABASE_IMAGE.search, images)) and _is_written(found.mount.name, stack)
+
+
+def _single_files(
+    project: ComposeProject,
+    stack: DeclaredProject,
+    limits: MountLimits,
+    omitted: Mapping[str, str],
+    users: Mapping[str, set[int]],
+) -> Iterator[Mount]:
+    """Yield the mounted files, and Compose's own files outside its folder.
+
+    A file within a folder is listed too, because it must keep its owner if a service runs as that user.
+    """
+    site, readers = ComposeLocation.of(project), dict[str, set[int]]()
+    for mount in stack.mounts:
+        if omitted.get(mount.name) == Omission.SINGLE_FILE or data_mounts.is_file(site.real(mount.source)):
+            readers.setdefault(mount.source, set()).update(users.get(mount.service, ()))
+    for file in (*project.files, *project.env_files):
+        if not is_in(os.path.realpath(file), limits.folder):
+            readers.setdefault(path_origins.relative(file, project.folder), set())
+    for source, ids in readers.items():
+        location = site.real(source)
+        if omitted.get(source, Omission.SINGLE_FILE) == Omission.SINGLE_FILE and not limits.why_not(location):
+            yield Mount(
+                name=source,
+                source=data_mounts.resolve_links(source, limits.folder),
+                location=location,
+                is_file=True,
+                is_private=data_mounts.is_private(location),
+                users=tuple(sorted(ids)),
+            )

@@ -1,0 +1,133 @@
+"""The jobs of the container that runs restic, and their results. Both sides always have the same code.
+
+The container reads its job from a file. Each line that it prints is JSON, with "progress", "result" or "error".
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from haop.file_backup.manifest import Manifest
+
+WORK = "/work"  # a volume that is deleted with the container
+JOB_FILE = "job.json"
+CACHE, BACKUPS = "/cache", "/backups"  # mount points
+STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
+# The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.
+NAME, WAL_POSITION, REHEARSAL, REPAIRED = "name", "wal", "rehearsal", "repaired"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Store:
+    """The address and the secrets of an offsite store; see `Offsite`."""
+
+    path: str
+    sftp: str
+    host_keys: tuple[str, ...]
+    endpoint: str
+    region: str
+    upload_kibibytes: int  # per second; 0: no limit
+    key_id: str = field(repr=False)
+    key: str = field(repr=False)
+    password: str = field(repr=False)
+    as_of: str = ""  # RFC 3339: read the objects' versions of this time
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """A snapshot as restic lists it. Times are seconds since 1970."""
+
+    id: str
+    began: float
+    ended: float
+    cluster_id: str  # restic's "host"
+    tags: Mapping[str, str] = field(default_factory=dict)
+    files: int = 0
+    bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Take:
+    """Take a snapshot. The result is `Taken`."""
+
+    manifest: Manifest
+    skipped: tuple[str, ...]  # paths of the snapshot
+    excluded: tuple[tuple[str, str], ...]  # a mount's path, and the user's pattern below it
+    tags: Mapping[str, str]
+    known_sqlite_files: tuple[str, ...]
+    examined_at: float  # a file that has not changed since then is SQLite's only if it is known
+    rereads: bool = False  # also unchanged files
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Taken:
+    files: int
+    bytes: int
+    sqlite_files: tuple[str, ...]
+    problems: tuple[str, ...]  # with single files
+    refuses_deletion: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Prune:
+    """Remove the expired snapshots. The result is their number."""
+
+    keep_seconds: float
+    minimum: int  # of the database's backups
+    moments: tuple[float, ...] | None  # that stay beyond `keep_seconds`; None: the backups in `BACKUPS` decide
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """Verify the repository. The result describes the damage, or is empty."""
+
+    reads_all: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """Drop damaged data, so that a snapshot can store it again; or mark the snapshots that still lack data."""
+
+    of_snapshots: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ListSnapshots:
+    """List the snapshots, the oldest first."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReadManifest:
+    snapshot: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Placement:
+    """Where a mount of a snapshot goes."""
+
+    path: str  # in the snapshot
+    folder: str  # in the container
+    file_name: str = ""  # in that folder, for a single file
+    only: str = ""  # a path relative to the mount
+    other_name: str = ""  # for `only`, if that exists
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Restore:
+    """Restore files without replacing any. The result is `Restored`."""
+
+    manifest: Manifest
+    placements: tuple[Placement, ...]
+    snapshot: str
+    following: str | None  # the snapshot whose new files are added
+    until: float  # if they are older than this
+    only_additions: bool
+    user: int  # this machine's operator
+    group: int
+
+
+@dataclass(slots=True, kw_only=True)
+class Restored:
+    found: bool = False  # whether the snapshots have anything for the placements
+    added: int = 0  # files from the following snapshot
+    kept: list[str] = field(default_factory=list)  # paths of the container that exist with other content
+    has_other_name: bool = False

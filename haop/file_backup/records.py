@@ -1,0 +1,65 @@
+"""What the backup of the application's files stores among the records."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+
+from haop.file_backup.manifest import Manifest
+from haop.model.application_report import Image
+from haop.state.record import Deleted, Record
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """The mounts that are backed up. The guard reads no Compose file."""
+
+    manifest: Manifest  # without what only a snapshot finds
+    private: tuple[str, ...]  # paths within the mounts that are left out, such as the database's data
+    omitted: Mapping[str, str]  # the other mounts by name, with the reason
+    known: tuple[str, ...]  # the paths and volumes that are no new mounts
+    closed: Mapping[str, str]  # the data, backups and folders of this cluster and of its predecessors
+    databases: tuple[str, ...]  # the names of the mounts of services such as Redis
+    repository: str | None = None  # the folder for backups on this machine
+
+    def includes(self, location: str) -> bool:
+        """Return whether a path or a volume is backed up, as a mount or as a part of one."""
+        is_below = PurePosixPath(location).is_relative_to
+        return any(is_below(each.location) for each in self.manifest.mounts) and not any(map(is_below, self.private))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Status:
+    """The results of the last jobs. Times are seconds since 1970; 0: never."""
+
+    destination: str = ""
+    machine: str = ""
+    resumed_at: float = 0  # by `haop up`
+    attempted_at: float = 0
+    taken_at: float = 0  # when the newest snapshot began
+    checked_at: float = 0
+    pruned_at: float = 0
+    files: int = 0
+    bytes: int = 0
+    selection: str = ""  # a digest of the newest snapshot's mounts
+    versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
+    images: Mapping[str, Image] = field(default_factory=dict)
+    sqlite_files: tuple[str, ...] = ()
+    new_mounts: tuple[str, ...] = ()
+    problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
+    damage: str = ""
+    refuses_deletion: bool = False
+
+
+SELECTION = Record(
+    "file-backup.json",
+    Selection,
+    about="The application's folders, volumes and files that are backed up.",
+    deleted=Deleted.WITH_DATA,
+    indented=True,
+)
+STATUS = Record(
+    "file-backup-status.json",
+    Status,
+    about="When the application's files were last backed up, tested and pruned. Over hosts etcd has it.",
+    deleted=Deleted.WITH_DATA,
+)

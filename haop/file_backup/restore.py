@@ -1,0 +1,125 @@
+"""Finds the places of a snapshot's mounts on this machine, and restores files there without replacing any."""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from haop.application import data_mounts
+from haop.application.declared import ComposeLocation
+from haop.application.mount_limits import is_below
+from haop.docker import file_workers
+from haop.docker.containers import Containers
+from haop.file_backup import jobs
+from haop.file_backup.choice import Choice
+from haop.file_backup.jobs import FileRepository
+from haop.file_backup.manifest import Manifest, Mount
+from haop.file_backup.protocol import ListSnapshots, Placement, ReadManifest, Restore, Restored, Snapshot
+from haop.guard import config as guard
+from haop.system.progress import Progress
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A mount of a snapshot, and its path or volume on this machine."""
+
+    mount: Mount
+    location: str
+    labels: Mapping[str, str]  # with which Compose would create the volume
+    only: str = ""  # see `Placement`
+    other_name: str = ""
+
+    @property
+    def is_volume(self) -> bool:
+        return not self.location.startswith("/")
+
+    @property
+    def folder(self) -> str:
+        """The folder or volume in which the restore writes."""
+        return str(Path(self.location).parent) if self.mount.is_file else self.location
+
+
+def list_snapshots(repository: FileRepository, progress: Progress) -> list[Snapshot]:
+    """Return the repository's snapshots, the oldest first."""
+    jobs.provide_image(progress)
+    with progress.step("list the snapshots of the files") as report:
+        return repository.run(ListSnapshots(), list[Snapshot], report)
+
+
+def read_manifest(repository: FileRepository, snapshot: Snapshot, progress: Progress) -> Manifest:
+    with progress.step("read the snapshot's list of mounts") as report:
+        return repository.run(ReadManifest(snapshot.id), Manifest, report)
+
+
+def places(manifest: Manifest, site: ComposeLocation) -> list[Place]:
+    """Return the places that Compose would mount, without those that come back as a part of another."""
+    found: list[Place] = []
+    for mount in sorted(manifest.mounts, key=lambda each: each.location):
+        written = site.locate(mount.source)
+        carried = (
+            each.location + mount.location.removeprefix(each.mount.location)
+            for each in found
+            if is_below(mount.location, each.mount.location)
+        )
+        # By the text first: the application may have replaced an inner mount with a link to any folder.
+        if {written, site.real(mount.source)}.isdisjoint(carried):
+            labels = {"com.docker.compose.project": site.project, "com.docker.compose.volume": mount.name}
+            found.append(Place(mount, site.real(mount.source), {} if mount.is_external else labels))
+    return found
+
+
+def run(
+    repository: FileRepository,
+    chosen: Choice,
+    manifest: Manifest,
+    targets: Sequence[Place],
+    progress: Progress,
+    *,
+    only_additions: bool = False,
+) -> Restored:
+    """Restore the chosen files into their places. The result's paths are those of this machine."""
+    for place in targets:
+        _create(place)
+    folders = {folder: f"/places/{number}" for number, folder in enumerate({each.folder for each in targets})}
+    job = Restore(
+        manifest=manifest,
+        placements=tuple(
+            Placement(
+                path=each.mount.path,
+                folder=folders[each.folder],
+                file_name=Path(each.location).name if each.mount.is_file else "",
+                only=each.only,
+                other_name=each.other_name,
+            )
+            for each in targets
+        ),
+        snapshot=chosen.snapshot.id,
+        following=chosen.following.id if chosen.following and chosen.until else None,
+        until=chosen.until or 0,
+        only_additions=only_additions,
+        user=os.geteuid(),
+        group=os.getegid(),
+    )
+    with progress.step("add the last uploads" if only_additions else "restore the files") as report:
+        done = repository.run(job, Restored, report, writable=folders)
+    kept = (
+        folder + path.removeprefix(inner)
+        for path in done.kept
+        for folder, inner in folders.items()
+        if is_below(f"{path}/", inner)
+    )
+    return replace(done, kept=sorted(kept))
+
+
+def _create(place: Place) -> None:
+    """Create a volume, or the folders above a path; Docker would give those to root, and open them to all users."""
+    docker, parent = Containers("", None), Path(place.location).parent
+    if place.is_volume:
+        file_workers.ensure_volume(docker, place.location, place.labels)
+        return
+    must_close = place.mount.is_private and not data_mounts.is_private(place.location)
+    with suppress(OSError):
+        parent.mkdir(0o700 if must_close else 0o755, parents=True)
+    if must_close and not os.path.lexists(parent):
+        file_workers.create_private_folder(docker, guard.image()["image"], str(parent), os.geteuid(), os.getegid())

@@ -1,0 +1,101 @@
+"""Records the mounts to back up at each `haop up`, and starts and stops what backs them up."""
+
+import logging
+import platform
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+
+from haop.application.mount_names import unused_entries
+from haop.backup.config import Archive, Offsite
+from haop.cluster import Cluster
+from haop.docker import file_workers
+from haop.docker.containers import Containers
+from haop.errors import HaopError
+from haop.file_backup import jobs, mounts, timer
+from haop.file_backup.mounts import Application
+from haop.file_backup.records import SELECTION, Selection, Status
+from haop.file_backup.status import StatusStore
+from haop.file_backup.task import Task
+from haop.project import CONFIG, Edit, Project, toml_text
+from haop.runtimes.hosts import ssh
+from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+
+_LOG = logging.getLogger(__name__)
+
+
+def config_edit(exclude: Sequence[str], *, is_on: bool) -> Edit:
+    """Return the edit of `haop.toml` that turns the backup of the files on or off."""
+    values = {"files": is_on, **({"exclude": [*exclude]} if exclude else {})}
+    return Edit(CONFIG, partial(toml_text.with_table, table=Archive.name, values=values))
+
+
+def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
+    """Select the application's present mounts, and let the schedule go on with them."""
+    project, store = cluster.project, StatusStore.of(cluster.project)
+    earlier = SELECTION.read(project)
+    if project.spec.hosts and not earlier and store.read().machine not in {"", platform.node()}:
+        return  # this machine has joined, and the first one has the files
+    with tolerated("the mounts to back up were not examined"):
+        if application := Application.of(project):
+            selection = mounts.select(application, archive.repository, archive.exclude, earlier)
+            SELECTION.write(project, replace(selection, repository=_local_folder(project, archive, earlier)))
+            _report_changes(earlier, selection, archive.exclude)
+            store.update(lambda status: replace(status, new_mounts=()))
+    if task := Task.of(cluster):
+        jobs.provide_image(progress)
+        store.update(partial(_resumed, destination=task.repository.description))
+        if project.spec.hosts:
+            timer.start(task)
+
+
+def hand_over(old: Project, new: Project) -> None:
+    """Let the cluster that replaces another one go on with this machine's mounts and folder for backups."""
+    if selection := SELECTION.read(old):
+        SELECTION.write(new, selection)
+
+
+def stop(project: Project) -> None:
+    """Remove the timer's container, and that of a running job."""
+    docker = Containers("", None)
+    for name in (timer.container_name, jobs.container_name):
+        file_workers.stop(docker, name(project.spec.name))
+
+
+def turn_off(project: Project) -> None:
+    """Stop backing up the files. The snapshots stay."""
+    stop(project)
+    file_workers.remove_volume(Containers("", None), jobs.cache_volume(project.spec.name))
+    SELECTION.remove(project)
+
+
+def _resumed(status: Status, destination: str) -> Status:
+    kept = status if status.destination == destination else Status(destination=destination, images=status.images)
+    return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0)
+
+
+def _local_folder(project: Project, archive: Archive, earlier: Selection | None) -> str | None:
+    """Return this machine's folder for backups. After a move, the files stay in that of the old cluster."""
+    spec = project.spec
+    if spec.hosts and earlier and earlier.repository:
+        return earlier.repository
+    if not spec.hosts or ssh.is_this_machine(spec.hosts.host(spec.host_of(Archive.name))):
+        return archive.repository
+    if Offsite.name not in spec.sidecars:
+        raise HaopError("the backups are on another host, so the files of this machine need [offsite] in haop.toml")
+    return None
+
+
+def _report_changes(earlier: Selection | None, selection: Selection, exclude: Sequence[str]) -> None:
+    names = [each.name for each in selection.manifest.mounts]
+    for entry in unused_entries(exclude, [*names, *selection.omitted]):
+        _LOG.warning("exclude under [backup] has %s, which names no mount; there are: %s", entry, ", ".join(names))
+    if not earlier:
+        return
+    if added := [each.name for each in selection.manifest.mounts if not earlier.includes(each.location)]:
+        _LOG.warning("the backup of the files also covers %s; see exclude under [backup]", ", ".join(added))
+    for name, why in selection.omitted.items():
+        if name not in earlier.omitted and why != mounts.EXCLUDED:
+            _LOG.warning("not backed up: %s (%s)", name, why)

@@ -1,0 +1,123 @@
+"""`haop restore --path`: brings back one file or folder, beside the present one."""
+
+import os
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+
+from haop.application.declared import ComposeLocation
+from haop.application.mount_limits import is_in
+from haop.backup import commands
+from haop.backup.choice import Target
+from haop.backup.config import Archive
+from haop.backup.recovery import Recovery
+from haop.backup.repository import Repository
+from haop.cluster import Cluster
+from haop.docker import file_workers, volumes
+from haop.docker.containers import Containers
+from haop.errors import HaopError, Refused
+from haop.file_backup import choice, restore
+from haop.file_backup.choice import Choice
+from haop.file_backup.jobs import FileRepository
+from haop.file_backup.manifest import Manifest
+from haop.file_backup.mounts import Application
+from haop.file_backup.restore import Place
+from haop.file_backup.task import repository_of
+from haop.guard import config as guard
+from haop.model.hint import Hint
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+
+_LONGEST_STEM = 50  # characters of up to four bytes, in a name of at most 255
+
+
+@dataclass(frozen=True, slots=True)
+class PathRestore:
+    """A path, and the snapshot from which it comes."""
+
+    text: str  # as the operator has written it
+    repository: FileRepository
+    chosen: Choice
+    manifest: Manifest
+    place: Place
+
+    def __str__(self) -> str:
+        return f"{self.text} from the snapshot of {choice.moment(self.chosen.snapshot.began)}"
+
+    def run(self, progress: Progress) -> str:
+        """Restore the path, and return where it is. Refuses a path that the snapshot lacks."""
+        place = self.place
+        done = restore.run(self.repository, self.chosen, self.manifest, [place], progress)
+        if not done.found:
+            hint = "check the path; for a deleted file, name a time at which it existed: --to-time"
+            raise Refused(f"cannot restore {self}: it has no such path", hint=hint)
+        if done.kept:
+            raise HaopError(f"{done.kept[0]} is in the way", hint="restore that path as a whole")
+        inner = PurePosixPath(place.only).with_name(place.other_name) if done.has_other_name else place.only
+        if place.is_volume:
+            return f"{inner} in the volume {place.location}" if inner else f"the volume {place.location}"
+        return str(Path(place.location, inner))
+
+
+def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Progress) -> PathRestore:
+    """Find the snapshot and the place for a path that counts from `base`, or begins with a volume. Changes nothing."""
+    if not text.strip():
+        raise Refused("--path: no path is named", hint="for example: --path ./uploads/logo.png")
+    application, now = Application.of(cluster.project), SYSTEM_CLOCK.now()
+    if not (application and Archive.name in cluster.project.spec.sidecars):
+        raise _no_snapshot_error()
+    repository = repository_of(cluster)
+    if not (snapshots := choice.of_cluster(restore.list_snapshots(repository, progress), repository.cluster_id, None)):
+        raise _no_snapshot_error()
+    if target.time and not int(snapshots[0].began) <= target.time.timestamp() <= now.timestamp():
+        hint = f"the snapshots are from {choice.moment(snapshots[0].began)} to {choice.moment(snapshots[-1].began)}"
+        raise Refused(f"cannot restore files of {choice.moment(target.time.timestamp())}", hint=hint)
+    backups = Repository() if target.time or target == Target() else commands.contents(cluster)
+    if (target.lsn or target.before) and (at := Recovery.plan_for_running(cluster, target, progress).choice.commit):
+        target = Target(time=at)
+    chosen = choice.for_target(snapshots, target, backups, now)
+    manifest = restore.read_manifest(repository, chosen.snapshot, progress)
+    site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
+    place, only = _find(text, base, restore.places(manifest, site))
+    other_name = name_beside(Path(place.location, only).name, f"{now.astimezone():%Y%m%d-%H%M%S}")
+    if only:
+        place = replace(place, only=only, other_name=other_name)
+    elif _exists(place):
+        place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
+    return PathRestore(text, repository, chosen, manifest, place)
+
+
+def name_beside(name: str, stamp: str) -> str:
+    """Return the name of a restored copy. It keeps its suffix: a web server would show a script without it as text.
+
+    >>> name_beside("config.php", "1"), name_beside(".env", "1")
+    ('config.restored-1.php', '.env.restored-1')
+    """
+    path = PurePosixPath(name)
+    return f"{path.stem[:_LONGEST_STEM]}.restored-{stamp}{path.suffix[:8]}"
+
+
+def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
+    """Return the place that has the path, and the path relative to that place."""
+    first, _, rest = os.path.normpath(text).partition("/")
+    for place in places:
+        if place.is_volume and first in {place.mount.name, place.location} and not text.startswith("."):
+            return place, rest
+    path = Path(os.path.normpath(base.resolve() / os.path.expanduser(text)))  # noqa: PTH111 - it never raises
+    for candidate in (os.path.realpath(path), str(path)):
+        for place in sorted(places, key=lambda each: each.location, reverse=True):
+            if is_in(candidate, place.location) and (candidate == place.location or not place.mount.is_file):
+                return place, candidate.removeprefix(place.location).lstrip("/")
+    names = ", ".join(each.mount.name if each.is_volume else each.location for each in places)
+    raise Refused(f"--path: {path} is not backed up", hint=f"name a path in one of these: {names}")
+
+
+def _exists(place: Place) -> bool:
+    docker = Containers("", None)
+    if place.is_volume:
+        return volumes.exists(docker.client, place.location)
+    return file_workers.has_folder(docker, guard.image()["image"], place.location)
+
+
+def _no_snapshot_error() -> Refused:
+    hint = Hint("to back them up, set files = true under [backup] in haop.toml; then: haop up", "up")
+    return Refused("there is no snapshot of the application's files", hint=hint)

@@ -1,0 +1,206 @@
+"""The file backup of one cluster, and its jobs. Each job records its result in the status."""
+
+import hashlib
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+from typing import Any, Self
+
+from haop.application import data_mounts, images
+from haop.application.data_mounts import SERVICE
+from haop.application.declared import ComposeLocation
+from haop.application.mount_limits import is_in
+from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
+from haop.backup.config import Archive, Offsite, archive_with_files
+from haop.cluster import Cluster
+from haop.docker import file_workers, volumes
+from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.errors import HaopError
+from haop.file_backup import jobs, mounts
+from haop.file_backup.jobs import FileRepository
+from haop.file_backup.manifest import Manifest, Mount, outermost, snapshot_path
+from haop.file_backup.protocol import BACKUPS, REHEARSAL, WAL_POSITION, Check, Prune, Take, Taken
+from haop.file_backup.records import SELECTION, Selection, Status
+from haop.file_backup.status import StatusStore
+from haop.guard import config as guard
+from haop.model.application_report import Image
+from haop.project.names import ID_KEY
+
+DAY = 24 * 3600
+SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # the keys of `Status.problems`
+
+Report = Callable[[str], None]
+Listed = Sequence[Mapping[str, Any]]  # containers
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Task:
+    """All that the jobs need of a cluster's configuration."""
+
+    repository: FileRepository
+    selection: Selection
+    archive: Archive
+    status: StatusStore
+    is_rehearsal: bool
+
+    @classmethod
+    def of(cls, cluster: Cluster) -> Self | None:
+        """Return the task of a cluster; None unless this machine backs up its application's files."""
+        project = cluster.project
+        if not ((archive := archive_with_files(project.spec.sidecars)) and (selection := SELECTION.read(project))):
+            return None
+        return cls(
+            repository=repository_of(cluster),
+            selection=selection,
+            archive=archive,
+            status=StatusStore.of(project),
+            is_rehearsal=project.spec.rehearsal,
+        )
+
+    @property
+    def digest(self) -> str:
+        """A digest that changes with the set of backed-up paths."""
+        locations = [each.location for each in self.selection.manifest.mounts]
+        return hashlib.sha256(ascii((locations, self.selection.private, self.archive.exclude)).encode()).hexdigest()
+
+    def containers(self) -> Listed:
+        """List the application's containers, the oldest first, without an adopted service."""
+        docker, project = Containers("", None), self.selection.manifest.project
+        with closing(docker.client):
+            found = data_mounts.containers_of(docker, ComposeLocation(project["folder"], project["name"]))
+        return [each for each in reversed(found) if ADOPTED_SERVICE_OF not in each["Labels"]]
+
+    def take_snapshot(self, tags: Mapping[str, str], report: Report, *, rereads: bool = False) -> Taken:
+        """Take a snapshot. Raises `HaopError` if there is none afterwards."""
+        began, before = time.time(), self.status.read()
+        with self._recording(SNAPSHOT):
+            containers = self.containers()
+            manifest = self._manifest(containers, before)
+            job = Take(
+                manifest=manifest,
+                skipped=tuple(map(snapshot_path, self.selection.private)),
+                excluded=tuple(
+                    (each.path, pattern)
+                    for each in manifest.mounts
+                    for pattern in excluded_in(each.name, self.archive.exclude)
+                ),
+                tags={**tags, **({REHEARSAL: "yes"} if self.is_rehearsal else {})},
+                known_sqlite_files=before.sqlite_files,
+                examined_at=before.taken_at if before.selection == self.digest and not rereads else 0,
+                rereads=rereads,
+            )
+            sources = {each.location: each.path for each in outermost(manifest.mounts)}
+            taken = self.repository.run(job, Taken, report, read_only=sources)
+        self.status.update(
+            lambda status: replace(
+                _with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
+                taken_at=began,
+                files=taken.files,
+                bytes=taken.bytes,
+                selection=self.digest,
+                versions={**status.versions, **versions(containers)},
+                images=manifest.images,
+                sqlite_files=taken.sqlite_files,
+                refuses_deletion=taken.refuses_deletion,
+            )
+        )
+        return taken
+
+    def prune(self, report: Report) -> int:
+        """Remove the snapshots that no backup of the database needs, and return their number."""
+        removed, archive, folder = 0, self.archive, self.selection.repository
+        with self._recording(PRUNE):
+            if archive.keep_seconds is not None and not self.is_rehearsal:
+                backups = {folder: BACKUPS} if folder and not self.status.members else {}
+                moments = None if backups else _possible_backups(archive, time.time())
+                job = Prune(keep_seconds=archive.keep_seconds, minimum=archive.minimum, moments=moments)
+                removed = self.repository.run(job, int, report, read_only=backups)
+        self.status.update(lambda status: replace(status, pruned_at=time.time()))
+        return removed
+
+    def check(self, report: Report, *, reads_all: bool) -> str:
+        """Verify the repository, and return the damage. Only a check that reads all ends a report of damage."""
+        with self._recording(TEST):
+            damage = self.repository.run(Check(reads_all), str, report)
+        self.status.update(
+            lambda old: replace(old, checked_at=time.time(), damage=damage if reads_all or damage else old.damage)
+        )
+        return damage
+
+    @contextmanager
+    def _recording(self, job: str) -> Iterator[None]:
+        try:
+            yield
+        except HaopError as error:
+            problem = error.message
+            self.status.update(lambda status: replace(_with_problem(status, job, problem), attempted_at=time.time()))
+            raise
+        self.status.update(lambda status: _with_problem(status, job, ""))
+
+    def _manifest(self, containers: Listed, before: Status) -> Manifest:
+        docker, manifest = Containers("", None), self.selection.manifest
+        with closing(docker.client):
+            missing = [each for each in outermost(manifest.mounts) if not _exists(docker, each)]
+            used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
+        in_use = [source for each in containers if each["State"] == "running" for source in mounts.mounted(each)]
+        if gone := [each.location for each in missing if each.name == COMPOSE_FOLDER or each.location in in_use]:
+            raise HaopError(f"{gone[0]} is gone", hint="haop explain file-backup-failed")
+        return replace(
+            manifest,
+            mounts=tuple(m for m in manifest.mounts if not any(is_in(m.location, each.location) for each in missing)),
+            images=used,
+            running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] == "running"})),
+        )
+
+
+def repository_of(cluster: Cluster) -> FileRepository:
+    """Return the repository to which a cluster's snapshots go."""
+    spec, variables = cluster.project.spec, cluster.secrets.values
+    offsite, archive = spec.sidecars.get(Offsite.name), spec.sidecars.get(Archive.name)
+    folder = archive.repository if isinstance(archive, Archive) else None
+    if spec.hosts and (selection := SELECTION.read(cluster.project)):
+        folder = selection.repository
+    store = jobs.store_of(offsite, variables) if isinstance(offsite, Offsite) else None
+    return FileRepository(cluster=spec.name, cluster_id=variables[ID_KEY], store=store, folder=folder)
+
+
+def versions(containers: Listed) -> dict[str, str]:
+    """Return a text for each service that changes with its image and its configuration."""
+    return {
+        each["Labels"][SERVICE]: f"{each['ImageID']} {each['Labels'].get('com.docker.compose.config-hash')}"
+        for each in containers
+    }
+
+
+def wal_tags(cluster: Cluster) -> dict[str, str]:
+    """Return the tag with the primary's WAL position, by which a restore to an LSN chooses its snapshot."""
+    primary = cluster.engine.observe().primary
+    return {WAL_POSITION: f"{primary.server.timeline}:{primary.server.lsn}"} if primary else {}
+
+
+def _with_problem(status: Status, job: str, problem: str) -> Status:
+    return replace(status, problems={key: text for key, text in {**status.problems, job: problem}.items() if text})
+
+
+def _exists(docker: Containers, mount: Mount) -> bool:
+    if mount.location.startswith("/"):
+        return file_workers.has_folder(docker, guard.image()["image"], mount.location)
+    return volumes.exists(docker.client, mount.location)
+
+
+def _images(docker: Containers, containers: Listed) -> Iterator[tuple[str, Image]]:
+    for each in containers:
+        name = images.requested_name(docker, each)
+        # With the containerd store, a build or a pull of the same name drops an image that is in use.
+        dropped = Image(name=name, id=each["ImageID"], fingerprint="", published=())
+        yield each["Labels"][SERVICE], replace(images.first_local_image(docker, each["ImageID"]) or dropped, name=name)
+
+
+def _possible_backups(archive: Archive, now: float) -> tuple[float, ...]:
+    """Return each time at which the schedule may have taken a weekly or monthly backup that still exists."""
+    if not (days := max(7 * archive.keep_weekly, 31 * archive.keep_monthly)):
+        return ()
+    days += int((archive.keep_seconds or 0) // DAY) + 31
+    offsets = [int(each[:2]) * 3600 + int(each[3:5]) * 60 for each in archive.times]
+    return tuple((now // DAY - day) * DAY + offset for day in range(days) for offset in offsets)

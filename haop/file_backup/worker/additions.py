@@ -1,0 +1,62 @@
+"""Finds the uploads between a snapshot and the target among the new files of the following snapshot."""
+
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+
+from haop.file_backup.manifest import Manifest
+from haop.file_backup.protocol import Restore
+from haop.file_backup.worker.inventory import SQLITE_JOURNALS
+from haop.file_backup.worker.restic import Restic
+
+# A volume may have both uploads and the program. New code beside the old would be a third version.
+_CODE = re.compile(
+    r"(^|/)(\.git|node_modules|vendor|site-packages|__pycache__|migrations?|migrate|plugins|themes)/"
+    r"|\.(py[co]?|php|phtml|e?rb|[cm]?js|jsx|tsx|vue|java|class|[jw]ar|go|exs?|beam|p[lm]|lua|sh|sql|so|dll|lock)$"
+)
+_OF_DATABASE = re.compile(r"\.(aof|rdb|ibd|wt|ldb|sst)$|\.(db|sqlite3?)-(journal|wal|shm)$")
+
+
+def new_paths(restic: Restic, job: Restore, following: Manifest) -> list[str]:
+    """Return the new files of the following snapshot that are in data mounts, and neither code nor a database's."""
+    assert job.following
+    changes = restic.run("diff", job.snapshot, job.following).of_type("change")
+    added = (each["path"] for each in changes if each["modifier"] == "+" and not each["path"].endswith("/"))
+    databases = {*job.manifest.database_paths, *following.database_paths}
+    databases |= {path + suffix for path in databases for suffix in SQLITE_JOURNALS}
+    return [path for path in added if is_upload(path, job.manifest, databases)]
+
+
+def is_upload(path: str, manifest: Manifest, databases: set[str]) -> bool:
+    """Return whether a path of a snapshot may be a user's upload. Pure."""
+    if not any(path.startswith(f"{each.path}/") for each in manifest.mounts):
+        return False
+    mount = manifest.mount_of(path)
+    if not mount.is_data or _CODE.search(path.removeprefix(mount.path)) or _OF_DATABASE.search(path):
+        return False
+    return databases.isdisjoint([path, *map(str, PurePosixPath(path).parents)])
+
+
+def patterns(paths: Sequence[str]) -> str:
+    """Return a file of restic's patterns that match at least these paths. restic would expand a `$` in it.
+
+    >>> patterns(["/a/$5 [1].png"])
+    '/a/?5??1?.png'
+    """
+    return "\n".join(re.sub(r"[^\w/.-]", "?", each) for each in paths)
+
+
+def keep_only(top: Path, wanted: set[str], until: float) -> int:
+    """Delete all below `top` but the wanted files that are older than the target, and return their number."""
+    count = 0
+    for folder, folders, files in os.walk(top, topdown=False):
+        for path in (Path(folder, name) for name in (*files, *folders)):
+            if path.is_symlink() or not path.is_dir():
+                is_kept = os.fsencode(path).decode(errors="replace") in wanted and path.lstat().st_mtime <= until
+                count += is_kept
+                if not is_kept:
+                    path.unlink()
+            elif not any(path.iterdir()):
+                path.rmdir()
+    return count

@@ -1,0 +1,52 @@
+"""Finds the files that need more than a plain copy: those of databases, and devices."""
+
+import os
+import re
+import stat
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+SQLITE_JOURNALS = ("-journal", "-wal", "-shm")
+_SQLITE_HEADER, _LEAST_PAGE = b"SQLite format 3\0", 512
+# A folder with such a file is that of PostgreSQL, MySQL, MongoDB, Redis, LMDB, LevelDB, Lucene or Bleve.
+_OF_DATABASE = re.compile(
+    r"PG_VERSION|ibdata1|WiredTiger|appendonly\.aof\.manifest|data\.mdb|MANIFEST-\d{6,}|segments_[0-9a-z]+|root\.bolt"
+)
+
+
+@dataclass(slots=True)
+class Inventory:
+    sqlite_files: list[str] = field(default_factory=list)
+    database_folders: set[str] = field(default_factory=set)
+    devices: list[str] = field(default_factory=list)
+
+
+def examine(tops: Iterable[str], skipped: Collection[str], known: Collection[str], since: float) -> Inventory:
+    """Walk these paths without following links. It opens only the `known` SQLite files, and files changed `since`."""
+    found, pending = Inventory(), [*tops]
+    while pending:
+        if (path := pending.pop()) in skipped:
+            continue
+        with suppress(OSError):  # the file is gone; restic reports one that cannot be read
+            status = os.lstat(path)
+            if stat.S_ISDIR(status.st_mode):
+                names = os.listdir(path)  # noqa: PTH208 - pathlib takes five times as long
+                pending += [f"{path}/{name}" for name in names]
+                if any(map(_OF_DATABASE.fullmatch, names)):
+                    found.database_folders.add(path)
+            elif stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode):
+                found.devices.append(path)
+            elif (status.st_ctime >= since or path in known) and _is_sqlite(path, status):
+                found.sqlite_files.append(path)
+    return found
+
+
+def _is_sqlite(path: str, status: os.stat_result) -> bool:
+    if not stat.S_ISREG(status.st_mode) or not status.st_size or status.st_size % _LEAST_PAGE:
+        return False
+    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    try:
+        return os.read(descriptor, len(_SQLITE_HEADER)) == _SQLITE_HEADER
+    finally:
+        os.close(descriptor)

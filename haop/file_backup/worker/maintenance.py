@@ -1,0 +1,99 @@
+"""Removes expired snapshots, verifies the repository, and repairs it."""
+
+import time
+from bisect import bisect
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import pairwise
+from pathlib import Path
+
+from haop.errors import HaopError
+from haop.file_backup.protocol import BACKUPS, NAME, Check, Prune, Repair, Snapshot
+from haop.file_backup.worker.restic import FAILED, Restic
+
+_SAMPLE = "256M"
+_LONGEST_GAP_SECONDS = 2 * 24 * 3600  # a schedule takes a backup each day
+
+
+def prune(restic: Restic, job: Prune) -> int:
+    """Remove the expired snapshots and their data, and return their number."""
+    if restic.backend.refuses_deletion or not (snapshots := restic.snapshots()):
+        return 0
+    since = time.time() - job.keep_seconds
+    backups = _backup_times() if job.moments is None else {}
+    if backups:
+        since = window_start(sorted(backups.values()), since, job.minimum)
+    elif job.moments is None:
+        return 0  # their disk may not be mounted
+    else:
+        since = min(time.time(), snapshots[-1].began) - job.keep_seconds - _LONGEST_GAP_SECONDS
+    unnamed = [each for each in snapshots if each.tags.get(NAME) not in backups]
+    ids = [each.id for each in expired(snapshots, since, job.moments or [*backups.values()]) if each in unnamed]
+    if ids:
+        restic.run("forget", *ids)
+    restic.run("prune", "--max-repack-size=256M" if restic.backend.folder else "--max-unused=10%")
+    return len(ids)
+
+
+def window_start(backups: Sequence[float], since: float, minimum: int) -> float:
+    """Return the time from which the database may be restorable to any moment. Pure.
+
+    Args:
+        backups: the times of its backups, the oldest first. While restore tests fail, the daily ones outlast `keep`.
+        since: the start of `keep`.
+        minimum: the number of backups that stay in any case.
+    """
+    start = backups[max(0, min(bisect(backups, since) - 1, len(backups) - minimum))]
+    for later, earlier in pairwise(reversed(backups)):
+        if later == start and later - earlier < _LONGEST_GAP_SECONDS:
+            start = earlier
+    return min(start, since)
+
+
+def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float]) -> list[Snapshot]:
+    """Return the snapshots that no restore to one of the moments, or to a time after `since`, would read. Pure.
+
+    Each cluster's snapshots are considered apart, because a restore leaves out those of a rehearsal.
+    """
+    needed = {each.id for each in snapshots if each.ended >= since}
+    for cluster_id in (None, *{each.cluster_id for each in snapshots}):
+        own = [each for each in snapshots if cluster_id in {None, each.cluster_id}]
+        ends = [each.ended for each in own]
+        for moment in (since, *moments):
+            index = bisect(ends, moment)
+            if cluster_id is None or 0 < index < len(own):
+                needed |= {each.id for each in own[max(0, index - 1) : index + 1]}
+    return [each for each in snapshots if each.id not in needed]
+
+
+def check(restic: Restic, job: Check) -> str:
+    """Verify the structure, and read a sample of the data or all. Return the damage."""
+    output = restic.run("check", "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}", accepted=[FAILED])
+    if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
+        raise HaopError(output.reason)
+    return next(filter(None, output.errors), output.reason).partition("\n")[0][:200] if output.code else ""
+
+
+def repair(restic: Restic, job: Repair) -> bool:
+    """Run one step of restic's own procedure for a damaged repository."""
+    if restic.backend.refuses_deletion:
+        raise HaopError("a store that refuses deletions cannot be repaired; choose a new prefix for it")
+    if job.of_snapshots:
+        restic.run("repair", "snapshots", "--forget")
+        return True
+    restic.run("repair", "index")
+    summaries = restic.run("check", "--read-data", accepted=[FAILED]).of_type("summary")
+    if packs := [pack for each in summaries for pack in each.get("broken_packs") or ()]:
+        restic.run("repair", "packs", *packs)
+    return True
+
+
+def _backup_times() -> dict[str, float]:
+    """Return when each backup of the database has ended, by its ID; also those from before an upgrade."""
+    found = {}
+    for path in (*Path(BACKUPS).glob("backups/*.info"), *Path(BACKUPS).glob("former/*/backups/*.info")):
+        with suppress(ValueError, IndexError, OSError):
+            found[path.stem] = datetime.strptime(path.stem, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC).timestamp()
+            found[path.stem] = float(path.read_bytes().split()[6])
+    return found

@@ -1,0 +1,134 @@
+"""Plans and restores the application's folder, volumes and files on the new machine."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from haop.application import compose_project, mount_limits
+from haop.application.compose_project import ComposeProject
+from haop.application.declared import PROJECT, ComposeLocation
+from haop.application.mount_names import COMPOSE_FOLDER
+from haop.backup.config import archive_with_files
+from haop.backup.from_backup import Request
+from haop.backup.recovery import Recovery
+from haop.backup.service import as_of
+from haop.backup.store.client import StoreClient
+from haop.docker import volumes
+from haop.docker.containers import Containers
+from haop.errors import HaopError, Refused
+from haop.file_backup import choice, jobs, restore
+from haop.file_backup.choice import Choice
+from haop.file_backup.jobs import FileRepository
+from haop.file_backup.manifest import Manifest
+from haop.file_backup.restore import Place
+from haop.lost_machine.stored import StoredProject
+from haop.model.config.spec import ClusterSpec
+from haop.model.text import one_line, size
+from haop.project import ENV, env_file
+from haop.project.names import ID_KEY
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.dialogue import Operator
+from haop.system.progress import Progress
+
+_WAYS_OUT = "if objects were deleted or overwritten: --store-as-of TIME; to restore only the database: --no-files"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFiles:
+    """The snapshot that fits the restore's target."""
+
+    repository: FileRepository
+    chosen: Choice
+    manifest: Manifest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FilesPlan:
+    """A snapshot, and the places of its mounts on this machine."""
+
+    stored: StoredFiles
+    site: ComposeLocation
+    places: Sequence[Place]
+    declined: Mapping[str, str]  # paths that this machine does not let haop write, with the reason
+
+    def lines(self) -> Iterator[str]:
+        """Yield what the restore will do with files."""
+        return map(one_line, self._lines())
+
+    def _lines(self) -> Iterator[str]:
+        chosen, manifest = self.stored.chosen, self.stored.manifest
+        snapshot = f"{choice.moment(chosen.snapshot.began)}, {size(chosen.snapshot.bytes)}"
+        yield f"restore the application's files of {snapshot}; no file that exists is replaced"
+        for each in self.places:
+            if each.mount.name == COMPOSE_FOLDER:
+                yield f"the application's folder goes into {each.location}"
+            elif each.is_volume:
+                yield f"{each.mount.name} goes into the volume {each.location}"
+            elif not mount_limits.is_in(each.location, self.site.folder):
+                yield f"outside the folder: {each.location}"
+        yield from (f"not restored: {path} is {why} here" for path, why in self.declined.items())
+        if manifest.left_out:
+            yield f"not in the backup: {', '.join(manifest.left_out)}"
+        yield from chosen.remarks()
+        if manifest.images:
+            yield f"get the images of that time, under their names, for {', '.join(sorted(manifest.images))}"
+
+    def require_unused(self) -> None:
+        """Refuse if a running container writes to one of the places: that may be production."""
+        client = Containers("", None).client
+        for place in (each for each in self.places if each.mount.name != COMPOSE_FOLDER):
+            for container in volumes.writers(client, place.location):
+                hint = "stop it; or restore only the database: --no-files"
+                raise Refused(f"the container {container['Names'][0][1:]} uses {place.location}", hint=hint)
+
+    def run(self, progress: Progress) -> Sequence[str]:
+        """Restore the files, and return the paths that exist with other content."""
+        stored = self.stored
+        try:
+            return restore.run(stored.repository, stored.chosen, stored.manifest, self.places, progress).kept
+        except HaopError as error:
+            hint = f"repeat the command, or name another target; {_WAYS_OUT}"
+            raise HaopError(f"the files were not restored: {error.message}", hint=hint) from error
+
+    def add_last_uploads(self, recovery: Recovery, progress: Progress) -> None:
+        """Add the next snapshot's uploads for a target whose time only the recovery has shown."""
+        stored, commit = self.stored, recovery.choice.commit or recovery.choice.backup.ended
+        if stored.chosen.following and stored.chosen.until is None:
+            chosen = replace(stored.chosen, until=commit.timestamp())
+            restore.run(stored.repository, chosen, stored.manifest, self.places, progress, only_additions=True)
+
+
+def find(stored: StoredProject, request: Request, operator: Operator) -> StoredFiles | None:
+    """Choose the snapshot; None if the project has not backed up its files. Refuses snapshots that cannot be read."""
+    spec, access, lineage = stored.spec, stored.access, stored.lineage
+    if spec and not archive_with_files(spec.sidecars):
+        return None
+    store = jobs.store_of(access.offsite, access.variables, request.store_time)
+    repository = FileRepository(cluster=spec.name if spec else "haop", cluster_id="restore", store=store)
+    try:
+        if not (spec or StoreClient(access).run(*as_of(request.store_time), "has_files").strip()):
+            return None
+        cluster_id = env_file.values(stored.text(ENV)).get(ID_KEY)
+        snapshots = choice.of_cluster(restore.list_snapshots(repository, operator), cluster_id, lineage.restored_at)
+        if snapshots:
+            end = lineage.last_write or SYSTEM_CLOCK.now()
+            chosen = choice.for_target(snapshots, request.target, lineage.repository, end)
+            return StoredFiles(repository, chosen, restore.read_manifest(repository, chosen.snapshot, operator))
+    except HaopError as error:
+        raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
+    raise Refused("the store has no snapshot of the application's files", hint=_WAYS_OUT)
+
+
+def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FilesPlan:
+    """Return the plan for the folder around haop's folder `root`. Changes nothing."""
+    manifest, folder = stored.manifest, str(root.parent)
+    name = manifest.project_name.replace(PROJECT, compose_project.name_for_folder(folder) or manifest.project["name"])
+    site, project = ComposeLocation(folder, name), ComposeProject(name=name, folder=folder, files=())
+    limits = mount_limits.detect_limits(root, spec, project, data_volume=None, repositories=())
+    places = restore.places(manifest, site)
+    declined = {each.location: why for each in places if (why := limits.why_not(each.location))}
+    if why := declined.get(os.path.realpath(folder)):
+        raise Refused(f"the application's folder cannot be {folder}: that is {why}", hint="restore in a new folder")
+    allowed = [each for each in places if each.location not in declined]
+    return FilesPlan(stored=stored, site=site, places=allowed, declined=declined)
