@@ -13,6 +13,7 @@ from pathlib import Path
 from haop.backup.layout import FILE_SNAPSHOTS, IDENTIFIER
 from haop.errors import CommandFailed, HaopError
 from haop.file_backup.protocol import BACKUPS, WORK, Store
+from haop.file_backup.worker import rest_server
 from haop.system import programs, state_file
 
 _KEY, _KNOWN_HOSTS, _ASKPASS = (Path(WORK, name) for name in ("key", "known_hosts", "askpass"))
@@ -49,12 +50,10 @@ def _in_store(store: Store, *, writes: bool) -> Backend:
     environment["RESTIC_PASSWORD"] = store.password
     options += (f"--limit-upload={store.upload_kibibytes}",)
     remote = f"store:{store.path}/{FILE_SNAPSHOTS}/"
-    if store.as_of:
-        environment |= _rclone_environment(store) | {"RESTIC_REPOSITORY": f"rclone:{remote}"}
-    elif writes and _refuses_deletion(remote, rclone := _rclone_environment(store)):
-        from haop.file_backup.worker import lock_filter  # noqa: PLC0415 - few jobs need an HTTP server
-
-        address = lock_filter.serve(remote, rclone | {"RCLONE_BWLIMIT": f"{store.upload_kibibytes}k:off"})
+    if store.as_of and (address := rest_server.serve_earlier_versions(remote, _rclone_environment(store))):
+        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"})
+    if writes and _refuses_deletion(remote, rclone := _rclone_environment(store)):
+        address = rest_server.serve_without_locks(remote, rclone | {"RCLONE_BWLIMIT": f"{store.upload_kibibytes}k:off"})
         return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, refuses_deletion=True)
     return Backend(options, environment)
 

@@ -1,0 +1,1 @@
+"""The backup of the application's files."""
