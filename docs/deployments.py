@@ -110,6 +110,14 @@ def rows() -> Iterator[tuple[str, ...]]:
     yield _keys("[PgBouncer](pooler.md): `[pooler]`", "pooler = {}", sidecar="pooler")
     yield _keys("[Backups](backups.md) and [restores](restore.md): `[backup]`", _BACKUP, sidecar="backup")
     yield _keys("An offsite copy: `[offsite]`", f'{_BACKUP}offsite.store = "s3://backups"', sidecar="offsite")
+    yield (
+        "[Snapshots of the application's files](files.md): `backup.files`",
+        "if it is a Compose service",
+        "no",
+        "if adopted",
+        _LATER,
+        "if adopted, on one machine",
+    )
     yield _keys("Commits wait for the archive: `backup.zero_loss`", f"{_BACKUP}backup.zero_loss = true")
     yield _keys("A second repository: `backup.second_host`", f'{_BACKUP}backup.second_host = "h2"')
     yield _keys("[Alerts](monitoring.md): `[notify]`", "notify = {}", sidecar="notify")
