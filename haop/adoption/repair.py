@@ -24,6 +24,7 @@ from haop.application.records import HOSTS_OVERRIDE
 from haop.cluster import Cluster
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import Refused
+from haop.file_backup.feature import FEATURE as FILE_BACKUP
 from haop.operations import join, render, status
 from haop.operations.apply import apply
 from haop.project import CONFIG, ENV, Project, audit, load, locks, migration, moved, unfinished
@@ -131,6 +132,7 @@ def execute(repair: RepairPlan, progress: Progress) -> status.Assessment | None:
         if project.spec.hosts:
             database_service.point_at_cluster(cluster, progress)
             ENDPOINT.after_up(cluster, progress)
+            FILE_BACKUP.after_up(cluster, progress)
             return status.observe(cluster)
     return adopt.execute(root, record, progress)
 

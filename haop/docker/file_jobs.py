@@ -13,6 +13,7 @@ from haop.docker.containers import Containers
 from haop.docker.file_workers import Worker
 from haop.errors import HaopError
 
+_STOP_SECONDS = 10
 _START_SECONDS = 60  # the creator of a container that does not run for so long was killed
 
 
@@ -46,6 +47,8 @@ def run(
                     for line in lines:
                         receive(line)
         finally:
+            with suppress(APIError):
+                client.stop(created, timeout=_STOP_SECONDS)
             temporary.remove(client, created)
             with suppress(APIError):  # until then it holds the application's volumes
                 client.wait(created, timeout=client.timeout, condition="removed")

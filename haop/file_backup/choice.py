@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from haop.backup import choice
 from haop.backup.choice import Route, Target
 from haop.backup.repository import Repository, local_time
-from haop.file_backup.protocol import NAME, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.file_backup.protocol import NAME, PAIRED, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
 from haop.model.lsn import Lsn
 
 
@@ -22,6 +22,11 @@ class Choice:
     until: float | None = None  # the target's time; None for an LSN, whose time only the WAL has
     is_exact: bool = False  # the snapshot was taken for the target
 
+    @property
+    def is_late(self) -> bool:
+        """Whether no snapshot is older than the target."""
+        return not self.is_exact and self.until is not None and self.until < self.snapshot.began
+
     def remarks(self) -> Iterator[str]:
         """Yield how the files may differ from those at the target."""
         began, until = self.snapshot.began, self.until
@@ -29,7 +34,7 @@ class Choice:
             yield "this snapshot was damaged: some of its files are missing or incomplete"
         if self.is_exact:
             return
-        if until is not None and until < began:
+        if self.is_late:
             yield f"no snapshot is older than the target, so the files are those of {moment(began)}"
             return
         period = f"from {moment(began)} to the target"
@@ -37,8 +42,8 @@ class Choice:
             period = f"from {moment(began)} to {moment(until)} ({math.ceil((until - began) / 60)} min)"
         if self.following:
             yield (
-                f"new uploads {period} come from the next snapshot, of {moment(self.following.began)}; "
-                "one that was changed or deleted by then may be missing"
+                f"some uploads {period} may be missing: the next snapshot adds those in data mounts that do not look "
+                f"like code, and that were unchanged at {moment(self.following.began)}"
             )
         else:
             yield f"uploads and other changes of files {period} may be missing"
@@ -57,11 +62,12 @@ def of_cluster(snapshots: Sequence[Snapshot], cluster_id: str | None, begun: dat
     first = min((each.began for each in snapshots if each.cluster_id == cluster_id), default=None)
     starts = filter(None, (first, begun.timestamp() if begun and cluster_id else None))
     start = max(starts, default=math.inf)
-    return [
-        each
-        for each in snapshots
-        if each.cluster_id == cluster_id or (each.began < start and REHEARSAL not in each.tags)
-    ]
+    last = max((each.began for each in snapshots if each.cluster_id == cluster_id and PAIRED in each.tags), default=0)
+
+    def is_predecessor(other: Snapshot) -> bool:  # a source and its follower take turns
+        return other.began < (max(start, last) if PAIRED in other.tags else start) and REHEARSAL not in other.tags
+
+    return [each for each in snapshots if each.cluster_id == cluster_id or is_predecessor(each)]
 
 
 def at_time(snapshots: Sequence[Snapshot], time: float) -> Choice:
@@ -95,11 +101,17 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
     return Choice(own, until=time, is_exact=True) if own else at_time(snapshots, time + 1)  # whole seconds are stored
 
 
-def _precedes(snapshot: Snapshot, route: Route) -> bool:
+def wal_position(snapshot: Snapshot) -> tuple[int, Lsn] | None:
+    """Return the primary's timeline and LSN at the start of a snapshot, if they are known."""
     with suppress(KeyError, ValueError):
-        timeline, _, text = snapshot.tags[WAL_POSITION].partition(":")
-        return route.lsn is not None and (lsn := Lsn.parse(text)) <= route.lsn and route.history.has(int(timeline), lsn)
-    return False
+        timeline, _, lsn = snapshot.tags[WAL_POSITION].partition(":")
+        return int(timeline), Lsn.parse(lsn)
+    return None
+
+
+def _precedes(snapshot: Snapshot, route: Route) -> bool:
+    position = wal_position(snapshot)
+    return bool(position and route.lsn and position[1] <= route.lsn and route.history.has(*position))
 
 
 def _known_time(backups: Repository, route: Route) -> float:

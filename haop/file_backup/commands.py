@@ -1,5 +1,7 @@
 """What `haop backup`, its subcommands and `haop restore-point` do with the application's files."""
 
+import platform
+
 from haop.backup.config import archive_with_files
 from haop.cluster import Cluster
 from haop.errors import Degraded, HaopError
@@ -82,7 +84,7 @@ def _task(cluster: Cluster, operator: Operator) -> Task | None:
     if task := Task.of(cluster):
         jobs.provide_image(operator)
     elif found := status(cluster):
-        if not (cluster.project.spec.hosts and found.machine):
+        if not cluster.project.spec.hosts or found.machine in {"", platform.node()}:
             raise HaopError("haop has not examined the application's mounts", hint=only_up("examine them"))
         operator.warn(f"the application's files are backed up on {found.machine}", "for the files, run this there")
     return task

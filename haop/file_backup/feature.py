@@ -86,7 +86,7 @@ class FileBackupFeature(Feature):
 
     def stop(self, cluster: Cluster) -> bool:
         """Remove the timer's container, and end a running job."""
-        if SELECTION.exists(cluster.project):
+        if archive_with_files(cluster.project.spec.sidecars) or SELECTION.exists(cluster.project):
             from haop.file_backup import setup
 
             with tolerated("the backup of the application's files may still run"):

@@ -26,7 +26,12 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
                 code="file-backup-failed",
                 severity=Severity.WARNING,
                 message=f"{consequence}: {problem}",
-                hint=f"haop tries again by itself; to try at once, {where or 'run: '}{command}",
+                hint=Hint(
+                    f"correct that; or if a mount has changed on purpose, {where or 'run: '}haop up; then: {command}",
+                    "up",
+                )
+                if job in {SNAPSHOT, INCOMPLETE}
+                else f"haop will try again by itself; to try at once, {where or 'run: '}{command}",
             )
     if now - max(status.taken_at, status.resumed_at) > 2 * interval + _GRACE_SECONDS:
         age = f"for {elapsed_seconds(now - status.taken_at)}" if status.taken_at else "yet"

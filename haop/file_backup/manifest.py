@@ -44,6 +44,8 @@ class Manifest:
     left_out: tuple[str, ...] = ()  # the names of mounts and paths that have files of the application, too
     images: Mapping[str, Image] = field(default_factory=dict)  # of each service's container
     running: tuple[str, ...] = ()  # services
+    deployed_at: Mapping[str, float] = field(default_factory=dict)  # when each service's container was created
+    problems: tuple[str, ...] = ()  # that were known before restic began
     sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
     database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
 

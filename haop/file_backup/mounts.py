@@ -1,13 +1,14 @@
 """Finds the application's mounts as a follower does, and selects those that are backed up. Changes nothing."""
 
 import os
+import platform
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from haop.application import data_mounts, declared, mount_limits, path_origins, without_override
+from haop.application import data_mounts, declared, input_files, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.data_mounts import SERVICE, DataMount
@@ -18,6 +19,7 @@ from haop.application.omissions import WITH_FILES, Omission
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.docker.containers import Containers
+from haop.docker.engine import translate_errors
 from haop.errors import CommandFailed, Refused
 from haop.file_backup.manifest import Manifest, Mount
 from haop.file_backup.records import Selection
@@ -28,6 +30,10 @@ from haop.state.core.configuration import PROTECTED_CONTAINER
 
 EXCLUDED = "excluded"
 _OF_HAOP = (Omission.DATABASE_DATA, Omission.BACKUPS, Omission.HAOP_FILES)
+# The system paths that hold an application's own settings, and not those of any machine.
+_CONFIGURATION = re.compile(
+    r"/usr/local/|/etc/(?!localtime|timezone|hosts|resolv|passwd|group|machine-id|ssl/certs|pki)"
+)
 _PROJECT_FILES = (".git", "Dockerfile", "Gemfile", "package.json", "manage.py", "pyproject.toml", "requirements.txt")
 _DATABASE_IMAGE = re.compile(
     r"(^|/)(redis|valkey|keydb|dragonfly|mysql|mariadb|percona|mongo|postgres|postgis|pgvector|timescale|clickhouse"
@@ -85,13 +91,23 @@ def select(application: Application, repository: str, exclude: Sequence[str], ea
         for name, service in stack.services.items()
     }
     found = [_folder(each, stack, users, earlier) for each in folders]
-    found += _single_files(application.project, stack, limits, omitted, users)
+    inputs, contexts = input_files.find(application.project)
+    found += _single_files(site, inputs, stack, limits, omitted=omitted, users=users)
+    for source in (*inputs, *contexts):
+        location = site.real(source)
+        if os.path.lexists(location) and not any(is_in(location, each.location) for each in found):
+            omitted[source] = limits.why_not(location) or "a build context outside the folder"
     chosen = tuple(each for each in found if not is_excluded(each.name, exclude))
     omitted |= {each.name: EXCLUDED for each in found}
     omitted = {name: why for name, why in omitted.items() if all(each.name != name for each in chosen)}
     locations = [each.location for each in chosen]
     unused = unused_entries(exclude, [each.name for each in found])
-    left_out = [name for name, why in omitted.items() if why in WITH_FILES]
+    left_out = [
+        name
+        for name, why in omitted.items()
+        if why in WITH_FILES or name in {*inputs, *contexts} or _CONFIGURATION.match(name)
+    ]
+    user, group = operator_ids(docker)
     known = {*limits.closed, *limits.system, *(each.location for each in found)}
     known |= {site.real(each.volume or each.source) for each in stack.mounts if each.source}
     known |= {source for each in others for source in mounted(each)}
@@ -100,8 +116,8 @@ def select(application: Application, repository: str, exclude: Sequence[str], ea
             project=asdict(application.project),
             project_name=stack.project,
             database=application.database,
-            user=os.geteuid(),
-            group=os.getegid(),
+            user=user,
+            group=group,
             mounts=chosen,
             left_out=(*left_out, *(each for each in exclude if each not in unused)),
         ),
@@ -109,10 +125,18 @@ def select(application: Application, repository: str, exclude: Sequence[str], ea
             sorted(limits.private(locations) | mount_limits.paths_inside((m.location for m in found), locations))
         ),
         omitted=omitted,
+        machine=platform.node(),
         known=tuple(sorted(known)),
         closed={path: why for path, why in limits.closed.items() if why in _OF_HAOP},
         databases=tuple(each.mount.name for each in folders if _is_of_database(each, stack)),
     )
+
+
+def operator_ids(docker: Containers) -> tuple[int, int]:
+    """Return the operator's user and group as a container sees them."""
+    with translate_errors("ask Docker for its settings"):
+        is_rootless = "name=rootless" in (docker.client.info().get("SecurityOptions") or ())
+    return (0, 0) if is_rootless else (os.geteuid(), os.getegid())
 
 
 def mounted(container: Mapping[str, Any]) -> list[str]:
@@ -179,9 +203,11 @@ def _is_of_database(found: DataMount, stack: DeclaredProject) -> bool:
 
 
 def _single_files(
-    project: ComposeProject,
+    site: ComposeLocation,
+    inputs: Sequence[str],
     stack: DeclaredProject,
     limits: MountLimits,
+    *,
     omitted: Mapping[str, str],
     users: Mapping[str, set[int]],
 ) -> Iterator[Mount]:
@@ -189,13 +215,13 @@ def _single_files(
 
     A file within a folder is listed too, because it must keep its owner if a service runs as that user.
     """
-    site, readers = ComposeLocation.of(project), dict[str, set[int]]()
+    readers = dict[str, set[int]]()
     for mount in stack.mounts:
         if omitted.get(mount.name) == Omission.SINGLE_FILE or data_mounts.is_file(site.real(mount.source)):
             readers.setdefault(mount.source, set()).update(users.get(mount.service, ()))
-    for file in (*project.files, *project.env_files):
-        if not is_in(os.path.realpath(file), limits.folder):
-            readers.setdefault(path_origins.relative(file, project.folder), set())
+    for source in inputs:
+        if data_mounts.is_file(location := site.real(source)) and not is_in(location, limits.folder):
+            readers.setdefault(source, set())
     for source, ids in readers.items():
         location = site.real(source)
         if omitted.get(source, Omission.SINGLE_FILE) == Omission.SINGLE_FILE and not limits.why_not(location):

@@ -13,7 +13,7 @@ JOB_FILE = "job.json"
 CACHE, BACKUPS = "/cache", "/backups"  # mount points
 STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
 # The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.
-NAME, WAL_POSITION, REHEARSAL, REPAIRED = "name", "wal", "rehearsal", "repaired"
+NAME, WAL_POSITION, PAIRED, REHEARSAL, REPAIRED = "name", "wal", "paired", "rehearsal", "repaired"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,6 +55,7 @@ class Take:
     tags: Mapping[str, str]
     known_sqlite_files: tuple[str, ...]
     examined_at: float  # a file that has not changed since then is SQLite's only if it is known
+    filled: tuple[str, ...] = ()  # see `Status`
     rereads: bool = False  # also unchanged files
 
 
@@ -63,6 +64,7 @@ class Taken:
     files: int
     bytes: int
     sqlite_files: tuple[str, ...]
+    filled: tuple[str, ...]
     problems: tuple[str, ...]  # with single files
     refuses_deletion: bool
 
@@ -113,7 +115,7 @@ class Placement:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restore:
-    """Restore files without replacing any. The result is `Restored`."""
+    """Restore files without replacing any. The result is `RestoredFiles`."""
 
     manifest: Manifest
     placements: tuple[Placement, ...]
@@ -121,13 +123,13 @@ class Restore:
     following: str | None  # the snapshot whose new files are added
     until: float  # if they are older than this
     only_additions: bool
+    is_resumable: bool  # a failure leaves the downloads for the next attempt
     user: int  # this machine's operator
     group: int
 
 
 @dataclass(slots=True, kw_only=True)
-class Restored:
+class RestoredFiles:
     found: bool = False  # whether the snapshots have anything for the placements
-    added: int = 0  # files from the following snapshot
-    kept: list[str] = field(default_factory=list)  # paths of the container that exist with other content
+    kept: list[str] = field(default_factory=list)  # paths of the container that have other content, or additional code
     has_other_name: bool = False

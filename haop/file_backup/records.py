@@ -19,6 +19,7 @@ class Selection:
     known: tuple[str, ...]  # the paths and volumes that are no new mounts
     closed: Mapping[str, str]  # the data, backups and folders of this cluster and of its predecessors
     databases: tuple[str, ...]  # the names of the mounts of services such as Redis
+    machine: str = ""
     repository: str | None = None  # the folder for backups on this machine
 
     def includes(self, location: str) -> bool:
@@ -44,6 +45,7 @@ class Status:
     versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
     images: Mapping[str, Image] = field(default_factory=dict)
     sqlite_files: tuple[str, ...] = ()
+    filled: tuple[str, ...] = ()  # the mounts that have had many files since `haop up`, and so must not be empty
     new_mounts: tuple[str, ...] = ()
     problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
     damage: str = ""

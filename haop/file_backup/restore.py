@@ -15,7 +15,8 @@ from haop.file_backup import jobs
 from haop.file_backup.choice import Choice
 from haop.file_backup.jobs import FileRepository
 from haop.file_backup.manifest import Manifest, Mount
-from haop.file_backup.protocol import ListSnapshots, Placement, ReadManifest, Restore, Restored, Snapshot
+from haop.file_backup.mounts import operator_ids
+from haop.file_backup.protocol import ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
 from haop.guard import config as guard
 from haop.system.progress import Progress
 
@@ -77,11 +78,13 @@ def run(
     progress: Progress,
     *,
     only_additions: bool = False,
-) -> Restored:
+    is_resumable: bool = False,
+) -> RestoredFiles:
     """Restore the chosen files into their places. The result's paths are those of this machine."""
     for place in targets:
         _create(place)
     folders = {folder: f"/places/{number}" for number, folder in enumerate({each.folder for each in targets})}
+    user, group = operator_ids(Containers("", None))
     job = Restore(
         manifest=manifest,
         placements=tuple(
@@ -98,11 +101,12 @@ def run(
         following=chosen.following.id if chosen.following and chosen.until else None,
         until=chosen.until or 0,
         only_additions=only_additions,
-        user=os.geteuid(),
-        group=os.getegid(),
+        is_resumable=is_resumable,
+        user=user,
+        group=group,
     )
     with progress.step("add the last uploads" if only_additions else "restore the files") as report:
-        done = repository.run(job, Restored, report, writable=folders)
+        done = repository.run(job, RestoredFiles, report, writable=folders)
     kept = (
         folder + path.removeprefix(inner)
         for path in done.kept
@@ -122,4 +126,4 @@ def _create(place: Place) -> None:
     with suppress(OSError):
         parent.mkdir(0o700 if must_close else 0o755, parents=True)
     if must_close and not os.path.lexists(parent):
-        file_workers.create_private_folder(docker, guard.image()["image"], str(parent), os.geteuid(), os.getegid())
+        file_workers.create_private_folder(docker, guard.image()["image"], str(parent), *operator_ids(docker))

@@ -26,6 +26,8 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
 
 def run_due_jobs(task: Task, tags: Callable[[], Mapping[str, str]]) -> None:
     """Look for new mounts, and run each job that is due. A failure is logged, and is in the status."""
+    if task.status.members and task.status.read().machine != task.selection.machine:
+        return  # while this machine was off, another has taken over, or the backup was turned off
     containers = task.containers()
     task.status.update(lambda status: replace(status, new_mounts=mounts.new_mounts(task.selection, containers)))
     due = due_jobs(task, task.status.read(), versions(containers), time.time())

@@ -20,7 +20,7 @@ from haop.errors import HaopError
 from haop.file_backup import jobs, mounts
 from haop.file_backup.jobs import FileRepository
 from haop.file_backup.manifest import Manifest, Mount, outermost, snapshot_path
-from haop.file_backup.protocol import BACKUPS, REHEARSAL, WAL_POSITION, Check, Prune, Take, Taken
+from haop.file_backup.protocol import BACKUPS, PAIRED, REHEARSAL, WAL_POSITION, Check, Prune, Take, Taken
 from haop.file_backup.records import SELECTION, Selection, Status
 from haop.file_backup.status import StatusStore
 from haop.guard import config as guard
@@ -42,7 +42,7 @@ class Task:
     selection: Selection
     archive: Archive
     status: StatusStore
-    is_rehearsal: bool
+    tags: Mapping[str, str]  # of all its snapshots
 
     @classmethod
     def of(cls, cluster: Cluster) -> Self | None:
@@ -55,7 +55,11 @@ class Task:
             selection=selection,
             archive=archive,
             status=StatusStore.of(project),
-            is_rehearsal=project.spec.rehearsal,
+            tags={
+                tag: "yes"
+                for tag, applies in ((REHEARSAL, project.spec.rehearsal), (PAIRED, project.spec.has_link))
+                if applies
+            },
         )
 
     @property
@@ -85,9 +89,10 @@ class Task:
                     for each in manifest.mounts
                     for pattern in excluded_in(each.name, self.archive.exclude)
                 ),
-                tags={**tags, **({REHEARSAL: "yes"} if self.is_rehearsal else {})},
+                tags={**tags, **self.tags},
                 known_sqlite_files=before.sqlite_files,
                 examined_at=before.taken_at if before.selection == self.digest and not rereads else 0,
+                filled=before.filled,
                 rereads=rereads,
             )
             sources = {each.location: each.path for each in outermost(manifest.mounts)}
@@ -101,6 +106,7 @@ class Task:
                 selection=self.digest,
                 versions={**status.versions, **versions(containers)},
                 images=manifest.images,
+                filled=taken.filled,
                 sqlite_files=taken.sqlite_files,
                 refuses_deletion=taken.refuses_deletion,
             )
@@ -111,7 +117,7 @@ class Task:
         """Remove the snapshots that no backup of the database needs, and return their number."""
         removed, archive, folder = 0, self.archive, self.selection.repository
         with self._recording(PRUNE):
-            if archive.keep_seconds is not None and not self.is_rehearsal:
+            if archive.keep_seconds is not None and REHEARSAL not in self.tags:
                 backups = {folder: BACKUPS} if folder and not self.status.members else {}
                 moments = None if backups else _possible_backups(archive, time.time())
                 job = Prune(keep_seconds=archive.keep_seconds, minimum=archive.minimum, moments=moments)
@@ -150,7 +156,8 @@ class Task:
             manifest,
             mounts=tuple(m for m in manifest.mounts if not any(is_in(m.location, each.location) for each in missing)),
             images=used,
-            running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] == "running"})),
+            running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
+            deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
         )
 
 

@@ -77,13 +77,13 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
         is_new_cluster=not stored.files,
         next_step=application.next_step if application else "",
         snapshot=planned.snapshot,
-        kept_files=tuple(planned.kept_files),
+        doubts=tuple(planned.doubts),
     )
     with defer_signals():
         init.create_backup_folder(init.Protection(str(planned.repository)))
         state_file.make_folder(root, mode=0o755)
         identity.forget_project_folder(root)
-        if (root / CONFIG).exists() and not STORE_RESTORE.exists(root / DOT_HAOP):
+        if (root / CONFIG).exists() and not REPLACED_CONFIG.exists(root / DOT_HAOP):
             REPLACED_CONFIG.write(root / DOT_HAOP, (root / CONFIG).read_bytes())
         STORE_RESTORE.write(root / DOT_HAOP, begun)
         if planned.changes and stored.files:
@@ -133,7 +133,7 @@ def run(
             cluster, assessment = up_from_backup(cluster, request, operator, report, prune=False, fit=fit)
     if begun.is_new_cluster:
         return Restored(cluster, assessment, _about_new_cluster(cluster), begun)
-    return Restored(cluster, assessment, "" if begun.snapshot and options.with_files else begun.next_step, begun)
+    return Restored(cluster, assessment, begun.next_step, begun)
 
 
 def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:

@@ -3,7 +3,8 @@
 import os
 import shlex
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -70,7 +71,7 @@ def find(lost: LostService, folder: Path) -> FoundService:
     if missing := [file for file in (*project.files, *project.env_files) if not Path(file).is_file()]:
         raise Refused(
             f"the application was started with {os.path.relpath(missing[0], folder)}, which {folder} lacks",
-            hint="copy that file here; or restore only the database, in an empty folder",
+            hint="copy that file here; or restore only the database, with --no-files in an empty folder",
         )
     config = _configuration(project, lost.name)
     mounts = (each for each in compose_project.mounts(config, lost.name) if Path(each["target"]) == Path(lost.mount))
@@ -105,17 +106,24 @@ def _paths_in(folder: Path, paths: Sequence[str], old_folder: str) -> list[str]:
     ]
 
 
-def _configuration(project: ComposeProject, service: str) -> Mapping[str, Any]:
-    """Return the merged configuration, without an override that a checkout has brought along."""
+@contextmanager
+def users_own(project: ComposeProject, service: str) -> Iterator[ComposeProject]:
+    """Yield the project without an override that a checkout or a snapshot has brought along."""
     file = override_file.file_with_override(Path(project.folder))
+    if str(file) not in project.files:
+        yield project
+        return
+    override = Override(project=project, service=service, file=str(file), copy=None, text="")
+    with tempfile.TemporaryDirectory() as private, without_override.user_project(override, Path(private)) as own:
+        yield own
+
+
+def _configuration(project: ComposeProject, service: str) -> Mapping[str, Any]:
     try:
-        if str(file) not in project.files:
-            return compose_project.configuration(project, service)
-        with tempfile.TemporaryDirectory() as private:
-            override = Override(project=project, service=service, file=str(file), copy=None, text="")
-            return without_override.configuration(override, Path(private), service)
+        with users_own(project, service) as own:
+            return compose_project.configuration(own, service)
     except HaopError as error:
-        hint = "copy the application's own .env here, too; or restore only the database, in an empty folder"
+        hint = "copy the application's own .env here; or restore only the database, with --no-files in an empty folder"
         raise Refused(f"Compose cannot read {service} in {project.folder}: {error.message}", hint=hint) from error
 
 

@@ -9,6 +9,7 @@ from haop.application import compose_project, mount_limits
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
 from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
@@ -31,6 +32,7 @@ from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 
+_USUAL_DELAY_SECONDS = 900  # of the WAL in the store
 _WAYS_OUT = "if objects were deleted or overwritten: --store-as-of TIME; to restore only the database: --no-files"
 
 
@@ -41,10 +43,11 @@ class StoredFiles:
     repository: FileRepository
     chosen: Choice
     manifest: Manifest
+    is_latest: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FilesPlan:
+class FileRestore:
     """A snapshot, and the places of its mounts on this machine."""
 
     stored: StoredFiles
@@ -64,15 +67,21 @@ class FilesPlan:
             if each.mount.name == COMPOSE_FOLDER:
                 yield f"the application's folder goes into {each.location}"
             elif each.is_volume:
-                yield f"{each.mount.name} goes into the volume {each.location}"
+                exists = volumes.exists(Containers("", None).client, each.location)
+                yield f"{each.mount.name} goes into the volume {each.location}{', which exists already' * exists}"
             elif not mount_limits.is_in(each.location, self.site.folder):
-                yield f"outside the folder: {each.location}"
+                yield f"outside the folder: {each.location}{', which exists already' * os.path.lexists(each.location)}"
         yield from (f"not restored: {path} is {why} here" for path, why in self.declined.items())
         if manifest.left_out:
             yield f"not in the backup: {', '.join(manifest.left_out)}"
         yield from chosen.remarks()
         if manifest.images:
-            yield f"get the images of that time, under their names, for {', '.join(sorted(manifest.images))}"
+            yield f"get these images as they were then: {', '.join(self.image_names(with_digests=False))}"
+
+    def image_names(self, *, with_digests: bool) -> list[str]:
+        """Return the names of the images that the application ran."""
+        used = self.stored.manifest.images.values()
+        return sorted({each.published[0] if with_digests and each.published else each.name for each in used})
 
     def require_unused(self) -> None:
         """Refuse if a running container writes to one of the places: that may be production."""
@@ -83,20 +92,30 @@ class FilesPlan:
                 raise Refused(f"the container {container['Names'][0][1:]} uses {place.location}", hint=hint)
 
     def run(self, progress: Progress) -> Sequence[str]:
-        """Restore the files, and return the paths that exist with other content."""
+        """Restore the files, and return the paths that were here and differ from the snapshot."""
         stored = self.stored
         try:
-            return restore.run(stored.repository, stored.chosen, stored.manifest, self.places, progress).kept
+            return restore.run(
+                stored.repository, stored.chosen, stored.manifest, self.places, progress, is_resumable=True
+            ).kept
         except HaopError as error:
-            hint = f"repeat the command, or name another target; {_WAYS_OUT}"
+            hint = f"to go on, repeat the command; {_WAYS_OUT}"
             raise HaopError(f"the files were not restored: {error.message}", hint=hint) from error
 
-    def add_last_uploads(self, recovery: Recovery, progress: Progress) -> None:
-        """Add the next snapshot's uploads for a target whose time only the recovery has shown."""
-        stored, commit = self.stored, recovery.choice.commit or recovery.choice.backup.ended
-        if stored.chosen.following and stored.chosen.until is None:
-            chosen = replace(stored.chosen, until=commit.timestamp())
-            restore.run(stored.repository, chosen, stored.manifest, self.places, progress, only_additions=True)
+    def fit_to_database(self, recovery: Recovery, operator: Operator) -> None:
+        """Add the next snapshot's uploads for a target whose time only the recovery has shown, and warn of a gap."""
+        stored, chosen = self.stored, self.stored.chosen
+        commit = (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
+        position = choice.wal_position(chosen.snapshot)
+        is_ahead = position and position[1] > recovery.choice.end
+        if is_ahead and chosen.snapshot.began > commit + _USUAL_DELAY_SECONDS and recovery.choice.open_ended:
+            operator.caution(f"the files are newer than the database, whose last commit is of {choice.moment(commit)}")
+        if chosen.following and chosen.until is None:
+            if chosen.following.ended < commit:
+                hint = f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"'
+                operator.warn(f"the uploads after {choice.moment(chosen.following.began)} are not restored", hint)
+            chosen = replace(chosen, until=commit)
+            restore.run(stored.repository, chosen, stored.manifest, self.places, operator, only_additions=True)
 
 
 def find(stored: StoredProject, request: Request, operator: Operator) -> StoredFiles | None:
@@ -114,13 +133,14 @@ def find(stored: StoredProject, request: Request, operator: Operator) -> StoredF
         if snapshots:
             end = lineage.last_write or SYSTEM_CLOCK.now()
             chosen = choice.for_target(snapshots, request.target, lineage.repository, end)
-            return StoredFiles(repository, chosen, restore.read_manifest(repository, chosen.snapshot, operator))
+            manifest = restore.read_manifest(repository, chosen.snapshot, operator)
+            return StoredFiles(repository, chosen, manifest, is_latest=request.target == Target())
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
     raise Refused("the store has no snapshot of the application's files", hint=_WAYS_OUT)
 
 
-def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FilesPlan:
+def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FileRestore:
     """Return the plan for the folder around haop's folder `root`. Changes nothing."""
     manifest, folder = stored.manifest, str(root.parent)
     name = manifest.project_name.replace(PROJECT, compose_project.name_for_folder(folder) or manifest.project["name"])
@@ -131,4 +151,4 @@ def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FilesPlan:
     if why := declined.get(os.path.realpath(folder)):
         raise Refused(f"the application's folder cannot be {folder}: that is {why}", hint="restore in a new folder")
     allowed = [each for each in places if each.location not in declined]
-    return FilesPlan(stored=stored, site=site, places=allowed, declined=declined)
+    return FileRestore(stored=stored, site=site, places=allowed, declined=declined)

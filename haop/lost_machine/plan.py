@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from haop.backup import folder as repository_folder
-from haop.backup.config import Archive
+from haop.backup.config import Archive, archive_with_files
 from haop.backup.repository import local_time
 from haop.errors import Refused
 from haop.lost_machine import application, machine, new_cluster
@@ -28,7 +28,7 @@ from haop.runtimes.compose import applied_volume
 from haop.state.core.configuration import ADOPTION
 from haop.state.record import DOT_HAOP
 
-END_REHEARSAL = "take the rehearsal's application down, run haop down --volumes, and delete haop's folder"
+END_REHEARSAL = "take the rehearsal's application down, run haop down --volumes, and delete what it has restored"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +53,7 @@ class Plan:
     application: Application | None
     changes: Sequence[str]  # of the stored haop.toml
     snapshot: str = ""  # see `StoreRestore`
-    kept_files: Sequence[str] = ()
+    doubts: Sequence[str] = ()
 
     @property
     def spec(self) -> ClusterSpec:
@@ -130,6 +130,9 @@ def make(stored: StoredProject, start: Path, root: Path, options: Options, *, aw
         files[edit.file] = edit.change(files[edit.file])
     if ID_KEY in env_file.values(files[ENV]):  # it names the state on one machine, and the old one may return
         files[ENV] = env_file.with_values(files[ENV], {ID_KEY: secrets.token_hex(8)})
+    if archive_with_files(spec.sidecars) and not options.with_files:
+        files[CONFIG] = toml_text.with_table(files[CONFIG], Archive.name, {"files": False})
+        changes.append("backup.files becomes false; once the application's files are here, turn it on again")
     found = None if awaits_files else application.plan(stored, files[CONFIG], root, options.image)
     config = repository_edit(repository, root).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)

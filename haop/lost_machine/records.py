@@ -7,14 +7,14 @@ from haop.state.record import Deleted, Location, Record
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreRestore:
-    """A restore whose project is written, and whose database does not run yet."""
+    """A restore whose files or project are written, and whose database does not run yet."""
 
     url: str
-    digest: str  # of the stored files from which the project was written
+    digest: str  # of the stored files from which the project was written; until then, the target
     is_new_cluster: bool  # the store had no configuration
     next_step: str = ""  # for the operator, once the database runs
     snapshot: str = ""  # from which the application's files were restored
-    kept_files: tuple[str, ...] = ()  # that were here with other content
+    doubts: tuple[str, ...] = ()  # why the application must not start by itself
 
 
 STORE_RESTORE = Record(

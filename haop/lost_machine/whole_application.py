@@ -1,7 +1,7 @@
 """The steps of `haop restore --from` around the database's restore, if the store has the application's files."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,71 +12,102 @@ from haop.cluster import Cluster
 from haop.errors import Degraded, HaopError
 from haop.file_backup.mounts import Application
 from haop.file_sync.findings import abridged_list
-from haop.lost_machine import plan, version
-from haop.lost_machine.files import FilesPlan
+from haop.lost_machine import compose_files, plan, version
+from haop.lost_machine.files import FileRestore
 from haop.lost_machine.plan import Options, Plan
-from haop.lost_machine.records import StoreRestore
+from haop.lost_machine.records import STORE_RESTORE, StoreRestore
 from haop.model.text import one_line
+from haop.state.record import DOT_HAOP
 from haop.system.dialogue import Operator, on_interrupt
 
+_TO_GET = "to get the backup's beside them: haop restore --path PATH, with your target"
 
-def restore_files(files: FilesPlan, planned: Plan, start: Path, options: Options, operator: Operator) -> Plan:
-    """Restore the files, and return the project's plan, fitted to the restored Compose files."""
-    folder = Path(files.site.folder)
-    present = override_file.file_with_override(folder)
+
+def prepare(files: FileRestore, planned: Plan, start: Path, options: Options, operator: Operator) -> Plan:
+    """Restore the files and the images, and return the project's plan, fitted to the restored Compose files."""
+    stored = files.stored
     with on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"):
-        kept = files.run(operator)
-    restored = override_file.file_with_override(folder)
-    if restored and not present and not planned.spec.application.service:  # it leads to a cluster that is gone
-        project = ComposeProject(name=files.site.project, folder=str(folder), files=())
-        override_file.remove(Override(project=project, service="", file=str(restored), copy=None, text=""))
-    try:
-        fitted = plan.make(planned.stored, start, planned.root, options)
-    except HaopError as error:  # no refusal, because files have been written
-        raise HaopError(f"the files are restored, but not the database: {error.message}", hint=error.hint) from error
-    operator.tell(each for each in fitted.changes if each not in planned.changes)
-    if fitted.application and fitted.spec.container and not fitted.application.found.stand_in:
-        version.provide_database_image(fitted.application.found.project, files.stored.manifest, operator)
-    return replace(fitted, snapshot=files.stored.chosen.snapshot.id, kept_files=kept)
+        others = _restore_files(files, planned, operator)
+        try:
+            fitted = plan.make(planned.stored, start, planned.root, options)
+        except HaopError as error:  # no refusal, because files have been written
+            message = f"the files are restored, but not the database: {error.message}"
+            raise HaopError(message, hint=error.hint) from error
+        operator.tell(each for each in fitted.changes if each not in planned.changes)
+        doubts = [*_differences(files, fitted, others)]
+        if fitted.application and not (found := fitted.application.found).stand_in:
+            try:
+                with compose_files.users_own(found.project, stored.manifest.database) as project:
+                    doubts += version.provide(project, stored.manifest, operator, is_latest=stored.is_latest)
+            except HaopError as error:
+                doubts.append(f"the application's images were not restored: {error.message}")
+    return replace(fitted, snapshot=stored.chosen.snapshot.id, doubts=doubts)
 
 
-def finish(cluster: Cluster, files: FilesPlan, begun: StoreRestore, operator: Operator, *, starts: bool) -> str:
-    """Get the application's images, and with `starts` start it. Return the last line for the operator.
+def finish(cluster: Cluster, files: FileRestore, begun: StoreRestore, operator: Operator, *, starts: bool) -> str:
+    """Start the application if `starts`, and return the last line for the operator.
 
     Raises:
         Degraded: the application would not be that of the target, so it is not started.
         HaopError: it does not run.
     """
-    manifest = files.stored.manifest
+    doubts, done = [*begun.doubts], "the database and the files are back"
+    if begun.snapshot != files.stored.chosen.snapshot.id:
+        doubts.append(f"the first attempt has restored the files of another snapshot; {_TO_GET}")
     for remark in files.stored.chosen.remarks():
         operator.caution(remark)
+    for doubt in doubts:
+        operator.warn(one_line(doubt))
     if not (application := Application.of(cluster.project)):
-        return "the application's files are back; before you start it, connect it to this cluster: haop dsn"
+        operator.remark(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
+        hint = f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
+        raise Degraded(f"{done}, but the store does not say how the application connects", hint=hint)
     command = start_command.of_project(application.project)
-    problems = [*_differences(application, files, begun), *version.provide_images(application, manifest, operator)]
-    for problem in problems:
-        operator.warn(one_line(problem))
-    if problems:
-        message = "the database and the files are back, but the application may not fit them, and was not started"
+    if doubts:
+        message = f"{done}, but the application may not fit them, and was not started"
         raise Degraded(message, hint=f"see to the warnings above; then: {command}")
     if not starts:
         return f"the application is ready. Once it runs, it may send real mail; to start it: {command}"
     try:
-        version.start(application, manifest, operator)
+        stopped = version.start(application.project, files.stored.manifest, operator)
     except HaopError as error:
-        message = f"the database and the files are back, but the application does not run: {error.message}"
+        message = f"{done}, but the application does not run: {error.message}"
         raise HaopError(message, hint=f"see why: docker compose logs; then: {command}") from error
+    if stopped:
+        return f"the application runs without {', '.join(stopped)}, as at the snapshot; to start all: {command}"
     return "the application runs"
 
 
-def _differences(application: Application, files: FilesPlan, begun: StoreRestore) -> Iterator[str]:
-    to_get = "to get the backup's beside them: haop restore --path PATH, with your target"
-    if kept := [os.path.relpath(each) if each.startswith("/") else each for each in begun.kept_files]:
-        yield f"these files were here with other content, and stay: {abridged_list(kept, len(kept))}; {to_get}"
-    if begun.snapshot != files.stored.chosen.snapshot.id:
-        yield f"the first attempt has restored the files of another snapshot; {to_get}"
+def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Sequence[str]:
+    """Restore the files unless an earlier call has, and return the paths that differ from the snapshot."""
+    folder, records = Path(files.site.folder), planned.root / DOT_HAOP
+    snapshot = files.stored.chosen.snapshot.id
+    done = StoreRestore(
+        url=planned.stored.access.url, digest=planned.stored.target, is_new_cluster=False, snapshot=snapshot
+    )
+    if STORE_RESTORE.read(records) == done:
+        return ()
+    present, others = override_file.file_with_override(folder), files.run(operator)
+    restored = override_file.file_with_override(folder)
+    if restored and not present and not planned.spec.application.service:  # it leads to a cluster that is gone
+        project = ComposeProject(name=files.site.project, folder=str(folder), files=())
+        override_file.remove(Override(project=project, service="", file=str(restored), copy=None, text=""))
+    if not others:
+        STORE_RESTORE.write(records, done)
+    return others
+
+
+def _differences(files: FileRestore, planned: Plan, others: Sequence[str]) -> Iterator[str]:
+    if paths := [os.path.relpath(each) if each.startswith("/") else each for each in others]:
+        yield f"these files were here, differ from the backup, and stay: {abridged_list(paths, len(paths))}; {_TO_GET}"
+    if files.stored.chosen.is_late:
+        yield "the files and the images are newer than the database"
     yield from (f"{path} was not restored: it is {why} here" for path, why in files.declined.items())
-    if (name := application.project.name) != files.site.project and any(each.is_volume for each in files.places):
-        yield f"the volumes are those of the project {files.site.project}, but your Compose files name it {name}"
-    if {*files.stored.manifest.running} - {application.database} and not application.declarations().services:
-        yield "the backup lacks the application's Compose files: replace the one that haop has written"
+    yield from (f"the snapshot is not complete: {each}" for each in files.stored.manifest.problems)
+    if not planned.application:
+        return
+    found = planned.application.found
+    if found.stand_in:
+        yield f"the backup lacks the Compose files: {planned.application.next_step}"
+    elif found.project.name != files.site.project and any(each.is_volume for each in files.places):
+        yield f"the volumes are those of the project {files.site.project}, but Compose names it {found.project.name}"

@@ -11,6 +11,7 @@ def add_application(stack, *more_mounts):
     """Write the application's files, and start the service app."""
     outside = stack.folder.parent / "outside"
     write(outside / "licence.key", "the licence")
+    write(outside / "mail.env", "SMTP_PASSWORD=of-the-mail\n")
     write(outside / "media/song.ogg", "la la")
     write(stack.folder / "src/manage.py", "version 1")
     write(stack.folder / "logs/app.log", "started")
@@ -18,6 +19,7 @@ def add_application(stack, *more_mounts):
     mounts = ["uploads:/uploads", "./src:/src", "./state:/state", "./logs:/logs", "/etc/localtime:/etc/localtime:ro"]
     mounts += [f"{outside}/media:/media", f"{outside}/licence.key:/licence.key:ro", *more_mounts]
     app = {"image": "debian:trixie-slim", "command": ["sleep", "infinity"], "init": True, "volumes": mounts}
+    app["env_file"] = [{"path": "../outside/${MAIL:-mail}.env"}]
     document = {"services": {"db": stack.service, "app": app}, "volumes": {"data": {}, "uploads": {}, "avatars": {}}}
     (stack.folder / "compose.yaml").write_text(json.dumps(document))
     stack.up()

@@ -30,8 +30,8 @@ def snapshot(began, cluster_id="a", **tags):
     ("time", "ids", "remark"),
     [
         (50, ("a100", None), "no snapshot is older than the target"),
-        (700, ("a100", "a1000"), "(10 min) come from the next snapshot"),
-        (1002, ("a100", "a1000"), "come from the next snapshot"),  # the running one may have later code
+        (700, ("a100", "a1000"), "(10 min) may be missing: the next snapshot adds"),
+        (1002, ("a100", "a1000"), "the next snapshot adds"),  # the running one may have later code
         (1600, ("a1000", None), "(10 min) may be missing"),
     ],
 )
@@ -54,6 +54,11 @@ def test_rehearsal_and_returned_machine_give_no_files_to_production(cluster_id, 
     taken = [snapshot(10, "lost"), snapshot(20, "trial", rehearsal="yes"), snapshot(40, "new"), snapshot(50, "lost")]
     own = choice.of_cluster(taken, cluster_id, begun and datetime.fromtimestamp(begun, UTC))
     assert [each.id for each in own] == ids.split()
+
+
+def test_source_and_follower_share_their_snapshots_until_the_source_ends():
+    taken = [snapshot(10 + number, name, paired="yes") for number, name in enumerate("abbab")]
+    assert choice.of_cluster(taken, "a", None) == taken[:4]
 
 
 @given(st.sets(st.integers(1, 100), min_size=1), st.integers(0, 1100), st.lists(st.integers(0, 1100), max_size=4))

@@ -51,7 +51,7 @@ def test_plan_names_each_mount_and_status_shows_the_age(stack):
     for line in (". (the Compose folder): ", "uploads: ", "licence.key: one file", "/etc/localtime (a system path)"):
         assert line in stack.plan
     assert re.search(r"files backed up .* ago", stack.haop("status"))
-    assert stack.haop("backup", "list", "--json")["files"]["count"] == 9
+    assert stack.haop("backup", "list", "--json")["files"]["count"] == 10
     assert stack.problems(0) == []
 
 
@@ -160,6 +160,26 @@ def test_new_mount_is_a_finding_until_up_adds_it(stack):
     assert "also covers avatars" in stack.haop("up")
     stack.haop("backup")
     assert restored(stack, "avatars/me.png").read_text() == "a face"
+
+
+def test_mount_that_has_moved_or_is_suddenly_empty_is_a_finding_until_up(stack):
+    media, state = stack.folder.parent / "outside/media", stack.folder / "state"
+    for number in range(60):
+        write(media / f"{number}.ogg", "la")
+    stack.haop("backup")
+    media.rename(media.with_name("unmounted"))
+    media.mkdir()
+    state.symlink_to(state.rename(media.with_name("large disk")))
+    write(state / "moved", "yes")
+
+    said = stack.haop("backup", code=3)
+
+    assert "./state has become a symbolic link" in said
+    assert "media had many files, and is empty" in said
+    assert stack.problems(3) == ["file-backup-failed"]
+    stack.haop("up")
+    stack.haop("backup")
+    assert restored(stack, "./state/moved").read_text() == "yes"
 
 
 def test_damage_is_found_and_a_full_backup_repairs_it(stack):

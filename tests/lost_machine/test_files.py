@@ -45,7 +45,7 @@ def test_production_starts_with_all_its_files(lost):
     outside = lost.saved.parent / "outside"
     with empty_machine(lost) as new:
         plan = restore(new, "--dry-run")
-        assert all(f"outside the folder: {outside / name}" in plan for name in ("media", "licence.key"))
+        assert all(f"outside the folder: {outside / name}" in plan for name in ("media", "licence.key", "mail.env"))
         assert "may be missing" in plan
         assert (len([*new.folder.iterdir()]), outside.exists()) == (1, False)
 
@@ -71,7 +71,8 @@ def test_file_with_other_content_stays_and_keeps_the_application_from_starting(l
     with empty_machine(lost) as new:
         lost.copy(new, "compose.yaml")
         mine = write(new.folder / "src/manage.py", "mine")
+        write(new.folder / "src/0002.py", "a later migration")
 
-        assert "other content, and stay: src/manage.py;" in restore(new, "--production", code=3)
+        assert "and stay: src/0002.py, src/manage.py;" in restore(new, "--production", code=3)
 
         assert (mine.read_text(), running(new), new.orders()) == ("mine", ["db"], 1002)

@@ -542,6 +542,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "adoption/unfinished.py",
         "operations/desired_configuration.py",
         "follow/application/coverage.py",
+        "file_backup/findings.py",
         "file_sync/findings.py",
         "follow/application/stale_services.py",
         "follow/findings.py",

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from haop.backup.config import archive_with_files
 from haop.cli.commands.changes import changes
 from haop.cli.commands.restore_options import StoreTimeOption, parse_store_time
 from haop.cli.dialogue import Terminal
@@ -151,7 +152,11 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
     """
     from haop.backup import commands
 
-    commands.set_kept(open_cluster(ctx), backup, kept=True)
+    cluster = open_cluster(ctx)
+    commands.set_kept(cluster, backup, kept=True)
+    if cluster.project.spec.hosts and archive_with_files(cluster.project.spec.sidecars):
+        hint = f"keep a copy of what you need: haop restore --path PATH --to-name {backup}"
+        Terminal().warn("over several hosts, the snapshot of the application's files still expires", hint)
 
 
 @app.command()

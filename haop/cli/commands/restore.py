@@ -129,7 +129,7 @@ def restore(
     has_target = latest or {to_time, to_name, to_lsn, before} != {None}
     partial = bool(table or schema) or database is not None or username is not None
     if path is not None and (partial or production or accept_loss or source is not None):
-        raise Refused("--path takes only a target", hint="for example: haop restore --path ./uploads --latest")
+        raise Refused("--path takes only a target, such as --latest", hint="leave out the other options")
     if source is not None:
         from haop.cli.commands.restore_from import from_store
         from haop.lost_machine.plan import Options

@@ -18,7 +18,7 @@ from haop.cli.output import show
 from haop.cli.output.cluster import started
 from haop.errors import Refused
 from haop.lost_machine import command, files, plan, stored, whole_application
-from haop.lost_machine.files import FilesPlan
+from haop.lost_machine.files import FileRestore
 from haop.project import load_folder
 from haop.system.tolerance import tolerated
 from haop.unreplicated import unlogged
@@ -68,21 +68,21 @@ def from_store(
     starts = options.is_production or bool(of_files and found.files and not yes and terminal.allows(_ASK_START))
     if planned:
         if of_files:
-            planned = whole_application.restore_files(of_files, planned, start, options, terminal)
+            planned = whole_application.prepare(of_files, planned, start, options, terminal)
         command.write_project(planned, is_production=is_production)
     done = command.run(root, found, request, options, terminal, report=partial(_after_recovery, of_files))
     _finish(done, start, terminal, of_files, starts=starts)
 
 
-def _after_recovery(of_files: FilesPlan | None, recovery: Recovery) -> None:
+def _after_recovery(of_files: FileRestore | None, recovery: Recovery) -> None:
     show(results.recovered(recovery))
     if of_files:
         with tolerated("the uploads between the snapshot and the target were not restored"):
-            of_files.add_last_uploads(recovery, Terminal())
+            of_files.fit_to_database(recovery, Terminal())
 
 
 def _finish(
-    done: command.Restored, start: Path, terminal: Terminal, of_files: FilesPlan | None, *, starts: bool
+    done: command.Restored, start: Path, terminal: Terminal, of_files: FileRestore | None, *, starts: bool
 ) -> None:
     for finding in unlogged.warnings(done.cluster, "after a restore"):
         terminal.warn(finding.message)
@@ -90,9 +90,13 @@ def _finish(
         terminal.caution(
             f"take {kept.name} out of this folder, where git or an image's build could pick its secrets up"
         )
-    last = whole_application.finish(done.cluster, of_files, done.begun, terminal, starts=starts) if of_files else ""
+    last = done.next_step
+    if of_files:
+        if done.begun.is_new_cluster:
+            show(last)
+        last = whole_application.finish(done.cluster, of_files, done.begun, terminal, starts=starts)
     result = started(done.cluster, done.assessment)
-    show(result._replace(text=[*result.text, *filter(None, [done.next_step, last])]))
+    show(result._replace(text=[*result.text, *filter(None, [last])]))
 
 
 def confirm_production(ctx: typer.Context, *, yes: bool) -> None:

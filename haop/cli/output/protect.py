@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 
 from haop.agent.maintenance import DATABASE
-from haop.backup.config import Offsite
+from haop.backup.config import Offsite, archive_with_files
 from haop.backup.store_hint import store_hint
 from haop.cli.output import Result, status
 from haop.cluster import Cluster
@@ -68,7 +68,14 @@ def protected(cluster: Cluster, assessment: Assessment) -> Result:
 
 def _next_steps(cluster: Cluster) -> Iterator[str]:
     project = cluster.project
-    yield f"\n{project.spec.container} is protected; uploads and other files are not"
+    files = (
+        ", and so are the application's files"
+        if archive_with_files(project.spec.sidecars)
+        else "; uploads and other files are not"
+    )
+    yield f"\n{project.spec.container} is protected{files}"
+    if project.spec.container and project.spec.container.service and not archive_with_files(project.spec.sidecars):
+        yield "  back them up:   haop protect --backup-files"
     yield "  try a restore:  haop drill restore"
     yield "  find a mistake: haop backup changes"
     if not (project.spec.notify or service_name(project.spec)):

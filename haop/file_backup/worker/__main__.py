@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import sys
 from collections.abc import Callable
 from dataclasses import asdict
@@ -28,6 +29,7 @@ _WRITING: dict[type, Callable[[Restic, Any], object]] = {
 
 
 def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("its container was stopped"))  # restic then removes its lock
     Path(protocol.WORK).chmod(0o700)
     os.chdir(protocol.WORK)
     request = json.loads(Path(protocol.JOB_FILE).read_bytes())

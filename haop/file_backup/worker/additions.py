@@ -2,19 +2,17 @@
 
 import os
 import re
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 
+from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import Manifest
 from haop.file_backup.protocol import Restore
 from haop.file_backup.worker.inventory import SQLITE_JOURNALS
 from haop.file_backup.worker.restic import Restic
 
-# A volume may have both uploads and the program. New code beside the old would be a third version.
-_CODE = re.compile(
-    r"(^|/)(\.git|node_modules|vendor|site-packages|__pycache__|migrations?|migrate|plugins|themes)/"
-    r"|\.(py[co]?|php|phtml|e?rb|[cm]?js|jsx|tsx|vue|java|class|[jw]ar|go|exs?|beam|p[lm]|lua|sh|sql|so|dll|lock)$"
-)
+_MOST_PATTERNS = 500  # for one folder: restic compares each pattern with each file
 _OF_DATABASE = re.compile(r"\.(aof|rdb|ibd|wt|ldb|sst)$|\.(db|sqlite3?)-(journal|wal|shm)$")
 
 
@@ -33,7 +31,7 @@ def is_upload(path: str, manifest: Manifest, databases: set[str]) -> bool:
     if not any(path.startswith(f"{each.path}/") for each in manifest.mounts):
         return False
     mount = manifest.mount_of(path)
-    if not mount.is_data or _CODE.search(path.removeprefix(mount.path)) or _OF_DATABASE.search(path):
+    if not mount.is_data or is_code(path.removeprefix(mount.path)) or _OF_DATABASE.search(path):
         return False
     return databases.isdisjoint([path, *map(str, PurePosixPath(path).parents)])
 
@@ -44,19 +42,18 @@ def patterns(paths: Sequence[str]) -> str:
     >>> patterns(["/a/$5 [1].png"])
     '/a/?5??1?.png'
     """
-    return "\n".join(re.sub(r"[^\w/.-]", "?", each) for each in paths)
+    counts = Counter(each.rpartition("/")[0] for each in paths)
+    wanted = (folder if counts[folder := each.rpartition("/")[0]] > _MOST_PATTERNS else each for each in paths)
+    return "\n".join(re.sub(r"[^\w/.-]", "?", each) for each in dict.fromkeys(wanted))
 
 
-def keep_only(top: Path, wanted: set[str], until: float) -> int:
-    """Delete all below `top` but the wanted files that are older than the target, and return their number."""
-    count = 0
+def keep_only(top: Path, wanted: set[str], until: float) -> None:
+    """Delete all below `top` but the wanted files that are older than the target."""
     for folder, folders, files in os.walk(top, topdown=False):
         for path in (Path(folder, name) for name in (*files, *folders)):
             if path.is_symlink() or not path.is_dir():
                 is_kept = os.fsencode(path).decode(errors="replace") in wanted and path.lstat().st_mtime <= until
-                count += is_kept
                 if not is_kept:
                     path.unlink()
             elif not any(path.iterdir()):
                 path.rmdir()
-    return count

@@ -1,5 +1,6 @@
 """Removes expired snapshots, verifies the repository, and repairs it."""
 
+import socket
 import time
 from bisect import bisect
 from collections.abc import Sequence
@@ -29,6 +30,8 @@ def prune(restic: Restic, job: Prune) -> int:
     else:
         since = min(time.time(), snapshots[-1].began) - job.keep_seconds - _LONGEST_GAP_SECONDS
     unnamed = [each for each in snapshots if each.tags.get(NAME) not in backups]
+    if not (restic.backend.folder and backups):  # another cluster's backups never expire, and are not known here
+        unnamed = [each for each in unnamed if each.cluster_id == socket.gethostname()]
     ids = [each.id for each in expired(snapshots, since, job.moments or [*backups.values()]) if each in unnamed]
     if ids:
         restic.run("forget", *ids)
@@ -52,7 +55,7 @@ def window_start(backups: Sequence[float], since: float, minimum: int) -> float:
 
 
 def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float]) -> list[Snapshot]:
-    """Return the snapshots that no restore to one of the moments, or to a time after `since`, would read. Pure.
+    """Return the snapshots that no restore to one of the moments, or to a time after `since`, would read.
 
     Each cluster's snapshots are considered apart, because a restore leaves out those of a rehearsal.
     """
@@ -62,7 +65,7 @@ def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float
         ends = [each.ended for each in own]
         for moment in (since, *moments):
             index = bisect(ends, moment)
-            if cluster_id is None or 0 < index < len(own):
+            if cluster_id in {None, socket.gethostname()} or 0 < index < len(own):
                 needed |= {each.id for each in own[max(0, index - 1) : index + 1]}
     return [each for each in snapshots if each.id not in needed]
 

@@ -7,6 +7,7 @@ import errno
 import filecmp
 import json
 import os
+import re
 import shutil
 import stat
 from collections.abc import Collection, Iterator, Sequence
@@ -14,13 +15,16 @@ from pathlib import Path, PurePosixPath
 
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.errors import HaopError
+from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import MANIFEST, Manifest, sqlite_copy_path
-from haop.file_backup.protocol import STAGING, WORK, Placement, ReadManifest, Restore, Restored
+from haop.file_backup.protocol import STAGING, WORK, Placement, ReadManifest, Restore, RestoredFiles
 from haop.file_backup.worker import additions
 from haop.file_backup.worker.inventory import SQLITE_JOURNALS
 from haop.file_backup.worker.restic import Restic, literal
 from haop.state.record import converted
 from haop.system import programs
+
+_OF_COMPOSE = re.compile(r"/(\.env[^/]*|[^/]*\.(env|ya?ml))")
 
 
 def read_manifest(restic: Restic, job: ReadManifest) -> Manifest:
@@ -32,51 +36,82 @@ def read_manifest(restic: Restic, job: ReadManifest) -> Manifest:
         raise HaopError(f"the snapshot's manifest cannot be read: {error}") from error
 
 
-def run(restic: Restic, job: Restore) -> Restored:
+def run(restic: Restic, job: Restore) -> RestoredFiles:
     """Restore each placement, and flush the files to their disks."""
-    result, uploads = Restored(), []
+    result, uploads = RestoredFiles(), []
     if job.following:
         uploads = additions.new_paths(restic, job, read_manifest(restic, ReadManifest(job.following)))
-    for placement in job.placements:
-        staging = Path(placement.folder, STAGING)
-        shutil.rmtree(staging, ignore_errors=True)
-        staging.mkdir(mode=0o700)
-        try:
-            _MountRestore(restic, job, placement, result).run(uploads)
-        finally:
-            os.chdir(WORK)
-            shutil.rmtree(staging)
+    stagings = {Path(each.folder, STAGING) for each in job.placements}
+    attempt = f"{job.snapshot[:8]}-{job.until if job.following else 0}"
+    mounts = [_MountRestore(restic, job, each, f"{attempt}/{number}") for number, each in enumerate(job.placements)]
+    keeps_downloads = job.is_resumable
+    try:
+        for staging in stagings:
+            _prepare_staging(staging, attempt if job.is_resumable else None)
+        found = [each for each in mounts if each.download(uploads)]
+        keeps_downloads, result.found = False, bool(found)
+        for mount in found:
+            mount.install(result)
+    finally:
+        os.chdir(WORK)
+        for staging in () if keeps_downloads else stagings:
+            shutil.rmtree(staging, ignore_errors=True)
     programs.run(("sync", "--file-system", *(each.folder for each in job.placements)), timeout=None)
     return result
 
 
+def _prepare_staging(staging: Path, attempt: str | None) -> None:
+    """Create the folder for downloads. Those of the same attempt stay, and restic verifies them."""
+    if not (attempt and (staging / attempt).is_dir() and _is_folder(staging) and staging.stat().st_uid == 0):
+        shutil.rmtree(staging, ignore_errors=True)
+        staging.mkdir(mode=0o700)
+
+
 class _MountRestore:
-    def __init__(self, restic: Restic, job: Restore, placement: Placement, result: Restored) -> None:
-        self._restic, self._job, self._placement, self._result = restic, job, placement, result
-        self._staging, self._path = Path(placement.folder, STAGING), PurePosixPath(placement.path)
+    def __init__(self, restic: Restic, job: Restore, placement: Placement, subfolder: str) -> None:
+        self._restic, self._job, self._placement = restic, job, placement
+        self._staging, self._path = Path(placement.folder, STAGING, subfolder), PurePosixPath(placement.path)
         self._wanted = self._path / placement.only
 
-    def run(self, uploads: Sequence[str]) -> None:
-        placement, job, top = self._placement, self._job, self._staged("files", self._path)
+    def download(self, uploads: Sequence[str]) -> bool:
+        """Fill the staging folder, and return whether the snapshots have the wanted path."""
+        job = self._job
+        (self._staging / "files").mkdir(parents=True, exist_ok=True)
         if not job.only_additions:
             pattern = literal(f"/{self._wanted.relative_to(self._path.parent)}")
             self._download(job.snapshot, str(self._path), "files", f"--include={pattern}")
             self._install_sqlite_copies(pattern)
         self._add_uploads([each for each in uploads if PurePosixPath(each).is_relative_to(self._wanted)])
-        if not os.path.lexists(wanted := self._staged("files", self._wanted)):
-            return
-        self._result.found = True
+        return os.path.lexists(self._staged("files", self._wanted))
+
+    def install(self, result: RestoredFiles) -> None:
+        """Move the staged files that are missing into place."""
+        placement, job = self._placement, self._job
+        top, wanted = self._staged("files", self._path), self._staged("files", self._wanted)
         if (job.manifest.user, job.manifest.group) != (job.user, job.group):
             self._give_to_operator(top)
         target = Path(placement.folder, placement.file_name)
         if placement.only and os.path.lexists(target / placement.only):
             wanted.rename(wanted.with_name(placement.other_name))
-            self._result.has_other_name = True
+            result.has_other_name = True
         if not placement.file_name:
             self._restore_attributes(top, target)
-        databases = () if placement.only else job.manifest.database_paths
-        whole = {self._staged("files", each) for each in databases if PurePosixPath(each).is_relative_to(self._path)}
-        self._result.kept += _merge(top, target, whole)
+        whole = set[Path]()
+        if not (placement.only or job.only_additions):
+            inner = (each for each in job.manifest.database_paths if PurePosixPath(each).is_relative_to(self._path))
+            whole = {self._staged("files", each) for each in inner} | {top / ".git"}
+            result.kept += self._additional_code(top, target)
+        result.kept += _merge(top, target, whole)
+
+    def _additional_code(self, top: Path, target: Path) -> Iterator[str]:
+        """Yield the code in the snapshot's folders that the snapshot lacks, such as a later migration."""
+        for folder, folders, files in os.walk(target):
+            staged = top / Path(folder).relative_to(target)
+            folders[:] = [each for each in folders if each not in {".git", "__pycache__"} and (staged / each).is_dir()]
+            if staged != top or self._job.manifest.mount_of(str(self._path)).name != COMPOSE_FOLDER:
+                yield from (
+                    f"{folder}/{each}" for each in files if is_code(each) and not os.path.lexists(staged / each)
+                )
 
     def _staged(self, part: str, path: PurePosixPath | str) -> Path:
         return self._staging / part / PurePosixPath(path).relative_to(self._path.parent)
@@ -109,10 +144,9 @@ class _MountRestore:
         file, top = Path(WORK, "patterns"), self._staged("uploads", self._path)
         file.write_text(additions.patterns([each.removeprefix(str(self._path.parent)) for each in paths]), "utf-8")
         self._download(self._job.following, str(self._path), "uploads", f"--include-file={file}")
-        count = additions.keep_only(top, {str(self._staged("uploads", each)) for each in paths}, self._job.until)
-        if count:
-            (self._staging / "files").mkdir(exist_ok=True)
-            self._result.added += count - len([*_merge(top, self._staged("files", self._path), ())])
+        additions.keep_only(top, {str(self._staged("uploads", each)) for each in paths}, self._job.until)
+        if top.is_dir() and any(top.iterdir()):
+            _merge(top, self._staged("files", self._path), ())
 
     def _give_to_operator(self, top: Path) -> None:
         """Give the former operator's files to this one, except in a mount whose service runs as that user."""
@@ -121,7 +155,10 @@ class _MountRestore:
         for path in (str(top), *below):
             if (status := os.lstat(path)).st_uid == old.user:
                 mount = old.mount_of(self._placement.path + path.removeprefix(str(top)))
-                if mount.name == COMPOSE_FOLDER or (mount.location.startswith("/") and old.user not in mount.users):
+                # Compose must be able to read its files, which root always can.
+                is_needed = job.user and _OF_COMPOSE.fullmatch(path.removeprefix(str(top)))
+                is_unused = mount.location.startswith("/") and old.user not in mount.users
+                if is_unused or (mount.name == COMPOSE_FOLDER and is_needed):
                     os.lchown(path, job.user, job.group if status.st_gid == old.group else -1)
 
     def _restore_attributes(self, top: Path, target: Path) -> None:
@@ -129,7 +166,7 @@ class _MountRestore:
         if all(each.name == STAGING or each.match("*recovery*.env") for each in target.iterdir()):
             status, job = top.stat(), self._job
             is_compose_folder = job.manifest.mount_of(self._placement.path).name == COMPOSE_FOLDER
-            os.chown(target, job.user if is_compose_folder else status.st_uid, status.st_gid)
+            os.chown(target, job.user if is_compose_folder and job.user else status.st_uid, status.st_gid)
             shutil.copystat(top, target)
 
 
@@ -144,24 +181,22 @@ def _has_same_pages(first: Path, second: Path) -> bool:
     return False
 
 
-def _merge(source: Path, target: Path, whole: Collection[Path]) -> Iterator[str]:
-    """Move what `target` lacks into it, and yield the paths that exist with other content.
+def _merge(source: Path, target: Path, whole: Collection[Path]) -> list[str]:
+    """Move what `target` lacks into it, and return the paths that exist with other content.
 
-    The folders of `whole` are those of databases, whose files must not be mixed with another's.
+    The folders of `whole` are those of databases, whose files must not be mixed with another's; nor must git's.
     """
     if not os.path.lexists(target):
         _move(source, target)
-    elif not (_is_folder(source) and _is_folder(target)):
-        if not _is_same(source, target):
-            yield str(target)
-    elif source in whole and not _is_part_of(target, source):
-        yield str(target)
-    else:
-        if not any(target.iterdir()):  # as Docker or git has created it
-            os.lchown(target, source.stat().st_uid, source.stat().st_gid)
-            shutil.copystat(source, target)
-        for child in [*source.iterdir()]:
-            yield from _merge(child, target / child.name, whole)
+        return []
+    if not (_is_folder(source) and _is_folder(target)):
+        return [] if _is_same(source, target) else [str(target)]
+    if source in whole and not _is_part_of(target, source):
+        return [] if source.name == ".git" else [str(target)]  # a checkout has its own
+    if not any(target.iterdir()):  # as Docker has created it
+        os.lchown(target, source.stat().st_uid, source.stat().st_gid)
+        shutil.copystat(source, target)
+    return [path for child in [*source.iterdir()] for path in _merge(child, target / child.name, whole)]
 
 
 def _move(source: Path, target: Path) -> None:
@@ -191,6 +226,6 @@ def _is_part_of(present: Path, staged: Path) -> bool:
     """Return whether a folder has nothing else than the staged one, as after an interrupted restore."""
     pairs = ((each, staged / each.name) for each in present.iterdir() if each.name != STAGING)
     return all(
-        not os.path.lexists(other) or (_is_same(one, other) and (not _is_folder(one) or _is_part_of(one, other)))
+        os.path.lexists(other) and _is_same(one, other) and (not _is_folder(one) or _is_part_of(one, other))
         for one, other in pairs
     )

@@ -3,16 +3,19 @@
 import glob
 import json
 import os
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, replace
+from itertools import islice
 from pathlib import Path
 
 from haop.file_backup.manifest import MANIFEST, ROOT, Manifest, outermost, sqlite_copy_path
 from haop.file_backup.protocol import STAGING, Take, Taken
 from haop.file_backup.worker import inventory, sqlite_copy
-from haop.file_backup.worker.restic import INCOMPLETE, NO_REPOSITORY, Restic, literal
+from haop.file_backup.worker.restic import NO_REPOSITORY, UNREAD_FILES, Restic, literal
 
 _MOST_PROBLEMS = 3
+_MANY_FILES = 50  # a folder for a queue or for temporary files is often empty
 
 
 def take(restic: Restic, job: Take) -> Taken:
@@ -23,9 +26,12 @@ def take(restic: Restic, job: Take) -> Taken:
     excluded = {path.rstrip("/") for each in patterns for path in glob.iglob(each, recursive=True, include_hidden=True)}  # noqa: PTH207 - it returns text
     found = inventory.examine(tops, skipped | excluded, {*job.known_sqlite_files}, job.examined_at)
     copied, problems = _copy_sqlite_files(found.sqlite_files, job, restic)
+    filled = {each.name for each in job.manifest.mounts if _count_entries(each.path) >= _MANY_FILES}
+    problems = [*_vanished_mounts(job), *problems]
     manifest = replace(
         job.manifest,
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
+        problems=tuple(problems),
         sqlite_files=tuple(copied),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )
@@ -36,10 +42,10 @@ def take(restic: Restic, job: Take) -> Taken:
         *(f"--exclude={literal(each)}" for each in (*skipped, *found.devices)),
         *(f"--exclude={literal(top)}/{pattern}" for top, pattern in job.excluded),
     )
-    output = restic.run(*arguments, accepted=[INCOMPLETE, NO_REPOSITORY], fills=restic.backend.folder)
+    output = restic.run(*arguments, accepted=[UNREAD_FILES, NO_REPOSITORY], fills=restic.backend.folder)
     if output.code == NO_REPOSITORY:
         restic.run("init")
-        output = restic.run(*arguments, accepted=[INCOMPLETE], fills=restic.backend.folder)
+        output = restic.run(*arguments, accepted=[UNREAD_FILES], fills=restic.backend.folder)
     problems += (each for each in output.errors if "no such file or directory" not in each)  # deleted meanwhile
     (summary,) = output.of_type("summary")
     return Taken(
@@ -47,8 +53,25 @@ def take(restic: Restic, job: Take) -> Taken:
         bytes=summary["total_bytes_processed"] - sum(Path(sqlite_copy_path(each)).stat().st_size for each in copied),
         sqlite_files=tuple(found.sqlite_files),
         problems=tuple(each.encode(errors="replace").decode() for each in problems[:_MOST_PROBLEMS]),
+        filled=tuple(sorted({*job.filled, *filled})),
         refuses_deletion=restic.backend.refuses_deletion,
     )
+
+
+def _vanished_mounts(job: Take) -> Iterator[str]:
+    """Yield a problem for each mount whose files have gone elsewhere, or whose disk may not be mounted."""
+    paths = {each.name: each.path for each in job.manifest.mounts}
+    for name in dict.fromkeys((*paths, *job.filled)):
+        if name in paths and os.path.realpath(paths[name]) != paths[name]:
+            yield f"{name} has become a symbolic link"
+        elif name in job.filled and not (name in paths and _count_entries(paths[name])):
+            yield f"{name} had many files, and is empty"
+
+
+def _count_entries(path: str) -> int:
+    """Count the files and folders below a path, up to `_MANY_FILES`."""
+    names = (name for _, folders, files in os.walk(path) for name in (*folders, *files))
+    return len([*islice(names, _MANY_FILES)])
 
 
 def _copy_sqlite_files(paths: list[str], job: Take, restic: Restic) -> tuple[list[str], list[str]]:

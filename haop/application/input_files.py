@@ -1,0 +1,69 @@
+"""Finds the files that Compose reads for a project. Its merged configuration has only their content."""
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from haop.application import path_origins, yaml_nodes
+from haop.application.compose_project import ComposeProject
+from haop.application.declared import ComposeLocation
+from haop.application.yaml_nodes import Node, YamlError
+from haop.project import env_file
+
+_VARIABLE = re.compile(r"\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
+
+
+def find(project: ComposeProject) -> tuple[list[str], list[str]]:
+    """Return the Compose files with their `env_file`, `include` and `extends` files; and the build contexts.
+
+    Each path begins with ".", "~" or "/", like the source of a mount. It need not exist.
+    """
+    site, variables = ComposeLocation.of(project), dict[str, str]()
+    env_files = project.env_files or [f"{project.folder}/.env"]
+    for file in env_files:
+        with suppress(OSError, UnicodeError):
+            variables |= env_file.values(Path(file).read_text(encoding="utf-8-sig"))
+    variables |= {**os.environ, "HOME": "~", "PWD": "."}
+    files = [path_origins.relative(each, project.folder) for each in (*project.files, *env_files)]
+    pending, contexts = [(each, project.folder) for each in project.files], list[str]()
+    while pending:
+        file, base = pending.pop()
+        for kind, text in _references(Path(file)):
+            source = _interpolated(text, variables)
+            if not source.startswith(("/", "~")):
+                source = path_origins.relative(f"{base}/{source}", project.folder)
+            if source not in (found := contexts if kind == "build" else files):
+                found.append(source)
+                if kind == "compose":
+                    pending.append((site.locate(source), str(Path(site.locate(source)).parent)))
+    return files, contexts
+
+
+def _references(file: Path) -> Iterator[tuple[str, str]]:
+    """Yield the kind and the text of each path in a Compose file."""
+    with suppress(OSError, UnicodeError, YamlError):  # Compose has read the files that matter
+        for document in yaml_nodes.parse(file.read_text(encoding="utf-8-sig")).children:
+            top = document.entries()
+            yield from (("compose", each) for each in _paths(top.get("include"), "path"))
+            yield from (("env", each) for each in _paths(top.get("include"), "env_file"))
+            for service in top["services"].entries().values() if "services" in top else ():
+                keys = service.entries()
+                yield from (("env", each) for each in _paths(keys.get("env_file"), "path"))
+                yield from (("compose", each) for each in _paths(keys.get("extends"), "file"))
+                yield from (("build", each) for each in _paths(keys.get("build"), "context"))
+
+
+def _paths(node: Node | None, key: str) -> Iterator[str]:
+    """Yield the paths of a value that is a path, a mapping with this key, or a list of those."""
+    if node and node.text:
+        yield node.text
+    elif node:
+        for name, each in node.entries().items():
+            if name == key or isinstance(name, int):
+                yield from _paths(each, key)
+
+
+def _interpolated(text: str, variables: Mapping[str, str]) -> str:
+    return _VARIABLE.sub(lambda found: variables.get(found[1] or found[3]) or found[2] or "", text)
