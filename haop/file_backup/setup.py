@@ -16,7 +16,7 @@ from haop.errors import HaopError
 from haop.file_backup import jobs, mounts, timer
 from haop.file_backup.mounts import Application
 from haop.file_backup.records import SELECTION, Selection, Status
-from haop.file_backup.status import StatusStore
+from haop.file_backup.status import StatusStore, save_selection, saved_selection
 from haop.file_backup.task import Task
 from haop.project import CONFIG, Edit, Project, toml_text
 from haop.runtimes.hosts import ssh
@@ -36,8 +36,10 @@ def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
     """Select the application's present mounts, and let the schedule go on with them."""
     project, store = cluster.project, StatusStore.of(cluster.project)
     earlier = SELECTION.read(project)
-    if project.spec.hosts and not earlier and store.read().machine not in {"", platform.node()}:
-        return  # this machine has joined, and the first one has the files
+    if project.spec.hosts and not earlier and (machine := store.read().machine):
+        if machine != platform.node():
+            return  # this machine has joined, and the first one has the files
+        earlier = saved_selection(project)
     with tolerated("the mounts to back up were not examined"):
         if application := Application.of(project):
             selection = mounts.select(application, archive.repository, archive.exclude, earlier)
@@ -48,6 +50,7 @@ def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
         jobs.provide_image(progress)
         store.update(partial(_resumed, destination=task.repository.description))
         if project.spec.hosts:
+            save_selection(project, task.selection)
             timer.start(task)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Self
 
 from haop.etcd import client
-from haop.file_backup.records import STATUS, Status
+from haop.file_backup.records import SELECTION, STATUS, Selection, Status
 from haop.model.service import Endpoint
 from haop.project import Project
 
@@ -41,3 +41,20 @@ class StatusStore:
             STATUS.update(Path(self.folder), lambda status: change(status or Status()))
         elif (after := change(before := self.read())) != before:
             client.put(self.members, Path(self.folder), self.key, STATUS.encode(after).decode())
+
+
+def save_selection(project: Project, selection: Selection) -> None:
+    """Copy the selection to etcd. Over hosts `git clean` deletes its record, which names the snapshots' folder."""
+    client.put(client.members(project.spec), project.tls, _selection_key(project), SELECTION.encode(selection).decode())
+
+
+def saved_selection(project: Project) -> Selection | None:
+    """Return etcd's copy of the selection; None if it is missing or damaged."""
+    (texts,) = client.read_journal(client.members(project.spec), project.tls, _selection_key(project))
+    with suppress(ValueError):
+        return SELECTION.decode(b"".join(texts))
+    return None
+
+
+def _selection_key(project: Project) -> str:
+    return f"/haop/{project.spec.name}/file-selection"
