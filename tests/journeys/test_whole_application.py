@@ -1,0 +1,168 @@
+"""Gitea loses its only machine, and one command brings back its files, version and database. No user is root."""
+
+import json
+import time
+from base64 import b64encode
+from contextlib import contextmanager
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.system.waiting import wait_until
+from tests.applications.clients import PASSWORD
+from tests.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
+from tests.conftest import require_hosts
+from tests.hosts import lab
+from tests.journeys import stores
+from tests.journeys.account import BOOT, Account
+from tests.journeys.forge import CLUSTER, COMPOSE_FILE, Forge, build_gitea, sql
+from tests.journeys.owner import Shell
+from tests.journeys.test_lost_machine import LOSS_SECONDS, put
+from tests.journeys.test_without_haop import images
+
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
+
+RECOVERY_FILE = f"{CLUSTER}-recovery.env"
+PUBLISHED = f"{REGISTRY}/forge:stable"
+DOCKERFILE = "FROM haop-test-gitea\nRUN echo {0} >/version\nENV PGAPPNAME=v{0}\n"
+# After it, each upload of version 1 fails.
+MIGRATION = "ALTER TABLE attachment ADD CHECK (current_setting('application_name') = 'v2') NOT VALID"
+
+
+def test_protected_stack_returns_with_the_image_of_its_digest(folder):
+    require_engine()  # for its registry
+    with three_hosts() as (forge, third), stores.seaweedfs(folder, third.host.gateway) as store:
+        first = forge.first
+        for shell in (*forge.shells, third):
+            serve_registry(shell.host, folder)
+        first.edit(COMPOSE_FILE, "haop-test-gitea", PUBLISHED)
+        old_image = publish(first, 1)
+        recovery = set_up(forge, "protect", store)
+        early = upload(forge, "Before the deployment")
+        first.haop("restore-point", "before-deployment")
+        new_image = publish(first, 2)
+        saved = deploy_and_back_up(forge)
+        publish(first, 3)
+        lose_the_first_host(forge)
+
+        for shell in (forge.second, third):
+            assert {old_image, new_image}.isdisjoint(shell.run("docker", "images", "-aq", "--no-trunc").split())
+        restore_the_latest_state(forge, recovery, saved)
+        restore_the_first_version(forge, third, recovery, early, "--to-name", "before-deployment")
+
+
+def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
+    with three_hosts() as (forge, third), stores.sftp(folder, third.host.gateway) as store:
+        first = forge.first
+        first.edit(COMPOSE_FILE, "image: haop-test-gitea", "build: image")
+        first.run("mkdir", "image")
+        build(first, 1)
+        recovery = set_up(forge, "adopt", store)
+        early = upload(forge, "Before the deployment")  # only the snapshots of version 2 have these files
+        target = datetime.now(UTC).isoformat()
+        build(first, 2)
+        saved = deploy_and_back_up(forge)
+        lose_the_first_host(forge)
+
+        restore_the_latest_state(forge, recovery, saved)
+        restore_the_first_version(forge, third, recovery, early, "--to-time", target)
+
+
+@contextmanager
+def three_hosts():
+    """Yield Gitea's two hosts, and the user of a third one. Each host has only the base of the application's image."""
+    require_hosts()
+    with lab.hosts(3, [build_gitea(), *images(), "rclone/rclone:1"], BOOT) as hosts:
+        forge, third = Forge(hosts), Account(hosts[2], "carla", 1002, "stacks/forge")
+        for shell in (*forge.shells, third):
+            shell.create()
+            shell.install()
+        forge.install()
+        yield forge, third
+
+
+def serve_registry(host, folder):
+    """Serve the folder's images on the host's loopback, where Docker needs no TLS. The server ends with the host."""
+    root, settings = Shell(host, folder), folder / f"registry-{host.name}.yml"
+    storage = {"filesystem": {"rootdirectory": str(folder / "registry")}}
+    settings.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": REGISTRY}}))
+    root.run("sh", "-c", '"$0" serve "$1" >"$1.log" 2>&1 &', UNPACKED / "usr/bin/docker-registry", settings)
+    wait_until(lambda: REGISTRY in root.run("ss", "-ltn"), deadline=30, waiting_for="the registry")
+
+
+def publish(shell, version):
+    """Move the registry's tag to a new image, and return the image's ID."""
+    shell.run("sh", "-c", 'printf %s "$1" | docker build --tag "$0" -', PUBLISHED, DOCKERFILE.format(version))
+    shell.run("docker", "push", PUBLISHED)
+    return shell.run("docker", "inspect", "--format={{.Id}}", PUBLISHED)
+
+
+def build(shell, version):
+    put(shell, {"image/Dockerfile": DOCKERFILE.format(version)})
+    shell.run("docker", "compose", "build", "app")
+
+
+def upload(forge, occasion):
+    """Upload files to the first host, and return the names of all uploads so far."""
+    client = forge.await_application(forge.first)
+    for number in range(5):
+        client.write(f"{occasion} {number}")
+    return {*forge.uploads}
+
+
+def set_up(forge, command, store):
+    """Start version 1, protect or adopt its database, and return the text of the recovery file."""
+    shell, variables = forge.first, (f"{name}={value}" for name, value in store.variables.items())
+    forge.start_application(shell)
+    upload(forge, "Before haop")
+    options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url, "--backup-files")
+    print(shell.run(*variables, shell.python, "-m", "haop", command, "db", *options))
+    return shell.file(f"{CLUSTER}/.haop/{RECOVERY_FILE}").read_text()
+
+
+def deploy_and_back_up(forge):
+    """Start version 2 with its migration, and return the uploads that a snapshot has."""
+    forge.start_application(forge.first)
+    sql(forge.first, MIGRATION)
+    saved = upload(forge, "After the deployment")
+    forge.first.haop("backup")
+    return saved
+
+
+def lose_the_first_host(forge):
+    upload(forge, "After the last snapshot")
+    time.sleep(LOSS_SECONDS)  # the store may lack younger commits
+    forge.first.host.power_off()
+
+
+def restore_the_latest_state(forge, recovery, saved):
+    assert "may be missing" in restore(forge.second, recovery)
+    assert_works(forge, forge.second, version=2, listed={*forge.uploads}, opening=saved)
+    forge.second.host.power_off()
+
+
+def restore_the_first_version(forge, shell, recovery, early, *target):
+    restore(shell, recovery, *target)
+    assert_works(forge, shell, version=1, listed=early, opening=early)
+
+
+def restore(shell, recovery, *target):
+    """Run the one command on an empty host, and return its output."""
+    assert ([*shell.file().iterdir()], shell.run("docker", "ps", "--all", "--quiet")) == ([], "")
+    put(shell, {RECOVERY_FILE: recovery})
+    done = shell.transcript("restore", "--from", RECOVERY_FILE, "--production", "--yes", *target)
+    return " ".join((done.stderr + done.stdout).split())
+
+
+def assert_works(forge, shell, *, version, listed, opening):
+    client = forge.await_application(shell)
+    assert shell.run("docker", "compose", "exec", "-T", "app", "cat", "/version") == str(version)
+    with_password = forge.client(shell)
+    with_password.headers = {"Authorization": f"Basic {b64encode(f'owner:{PASSWORD}'.encode()).decode()}"}
+    assert with_password.request("GET", "/api/v1/user")["login"] == "owner"
+    assert client.fetch("GET", "/api/v1/repos/owner/shop/raw/README.md").startswith("# shop")
+    assert client.listed() == listed
+    client.write(new := f"On {shell.host.name}")
+    assert client.read() >= {*opening, new}
+    assert "files: " in shell.haop("backup")
+    shell.await_finding(None)
