@@ -4,10 +4,15 @@ import json
 import os
 import re
 import signal
+import time
+from datetime import datetime
+from pathlib import Path
 
 import pytest
 
 from haop.cluster import Cluster
+from haop.file_backup.jobs import cache_volume
+from haop.project import toml_text
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks
@@ -58,14 +63,20 @@ def pair():
         (first.folder / "compose.yaml").write_text(COMPOSE)
         try:
             first.run("docker", "compose", "--profile=jobs", "up", "--detach", "--wait")
-            first.haop("adopt", "db", "--yes", "--stop-with-stack", "--first-port", str(support.free_ports(6)))
+            options = ("--first-port", str(support.free_ports(6)), "--backup", str(folder / "backups"))
+            first.haop("adopt", "db", "--yes", "--stop-with-stack", *options, "--backup-files")
+            config, keys = nodes_of(first).folder / "haop.toml", {"files_every": "60s", "accept_same_disk": True}
+            config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
+            first.haop("up", "--yes")
             made.second.haop(*made.command, "--files")
             yield made
         finally:
             for machine in (made.second, first):
                 machine.attempt("docker", "compose", "--profile=*", "down", "--volumes", "--timeout=0")
                 for config in machine.folder.glob("*/haop.toml"):
-                    support.destroy(Cluster.of(stacks.loaded(config.parent).project.whole))
+                    project = stacks.loaded(config.parent).project.whole
+                    support.destroy(Cluster.of(project))
+                    stacks.try_docker("volume", "rm", cache_volume(project.spec.name))
                 machine.attempt("docker", "volume", "rm", f"{machine.folder.name}_data")
 
 
@@ -103,6 +114,34 @@ def test_application_moves_with_its_last_file_before_the_standby(pair):
     assert (running(source), policy(source)) == (set(), "no")
     assert (running(follower), policy(follower), web(follower)["RestartCount"]) == (SERVICES, "always", 0)
     assert (follower.folder / "uploads/last").read_text() == (source.folder / "uploads/last").read_text()
+
+
+def snapshots(machine):
+    repository = nodes_of(machine).cluster.project.whole.spec.sidecars["backup"].repository
+    return {*Path(repository).glob("haop-files/snapshots/*")}
+
+
+def await_snapshot(machine):
+    def is_taken():
+        taken_at = machine.status().get("files_backed_up_at")
+        return taken_at and datetime.fromisoformat(taken_at).timestamp() > now
+
+    now = time.time()
+    wait_until(is_taken, deadline=180, pause=5, waiting_for=f"a snapshot in {machine.folder.name}")
+
+
+def test_only_the_promoted_machine_takes_snapshots(pair):
+    former, promoted = by_role(pair)
+    await_snapshot(former)
+    promoted.haop(*START)
+    before, upload = snapshots(former), promoted.folder / "uploads/after the promotion"
+    upload.write_text("an upload")
+    for _ in range(2):  # a whole interval
+        await_snapshot(promoted)
+    assert snapshots(former) == before != set()
+    upload.unlink()
+    promoted.haop("restore", "--path", str(upload), "--to-time", datetime.now().astimezone().isoformat())
+    assert upload.read_text() == "an upload"
 
 
 def test_source_runs_the_application_after_each_interruption(pair):

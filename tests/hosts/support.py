@@ -14,6 +14,8 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from haop.cluster import Cluster
+from haop.file_backup import setup as file_backup
+from haop.file_backup.jobs import cache_volume
 from haop.move import successor
 from haop.operations.init import InitOptions
 from haop.project import load
@@ -21,7 +23,7 @@ from haop.system.files import built_image_tag, shipped
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import docker
+from tests.compose.stacks import docker, try_docker
 from tests.conftest import Haop
 from tests.failure_points import when_unlocked
 
@@ -38,8 +40,10 @@ def dry_run(haop: Haop, old: Cluster, *words: str) -> list[str]:
 
     def files() -> dict[Path, bytes]:
         locks = {"lock", "acting"}  # they name their holder, which may have been killed
-        found = (path for path in old.project.root.parent.rglob("*") if path.is_file() and path.name not in locks)
-        return {path: path.read_bytes() for path in found if not path.is_symlink()}
+        busy = {*locks, "file-backup-status.json"}  # the guard writes that one
+        found = (path for path in old.project.root.parent.rglob("*") if path.is_file() and path.name not in busy)
+        data = {path.parent for path in old.project.root.parent.rglob("postmaster.pid")}  # of a running server
+        return {path: path.read_bytes() for path in found if not path.is_symlink() and data.isdisjoint(path.parents)}
 
     before = files()
     done = when_unlocked(haop, "-C", str(old.project.root), "move", *words, "--dry-run", "--json")
@@ -69,7 +73,9 @@ def move_target(old: Cluster, where: Path) -> Iterator[Cluster]:
     try:
         yield cluster
     finally:
+        file_backup.stop(cluster.project)
         cluster.runtime.down(volumes=True, report=print)
+        try_docker("volume", "rm", *(cache_volume(each.project.spec.name) for each in (old, cluster)))
 
 
 def image(where: Path, postgres: int | None = None) -> str:

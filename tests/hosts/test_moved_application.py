@@ -1,14 +1,22 @@
-"""An adopted application after `haop move`: its `db` is missed, and returns after what git and Docker remove."""
+"""An adopted application after `haop move`: its `db` is missed, and returns after what git and Docker remove.
+
+Its files are backed up throughout.
+"""
 
 import json
+import re
 import socket
+import time
 from contextlib import contextmanager
+from datetime import datetime
 from functools import partial
 
 import pytest
 
-from haop.project import guard_hold, locks
+from haop.file_backup.status import StatusStore
+from haop.project import guard_hold, locks, toml_text
 from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
+from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.application import Stack
 from tests.compose.stacks import docker
@@ -19,28 +27,76 @@ from tests.hosts.support import dry_run, move_target, this_host
 
 pytestmark = pytest.mark.timeout(1200)
 
+STATE = "state"  # in the application's folder, with the uploads and the first database's data
 
-def test_moved_application_keeps_its_database(haop, folder, monkeypatch):
+
+def test_moved_application_keeps_its_database_and_its_snapshots(haop, folder, monkeypatch):
     stack = Stack(folder, support.PATRONI_POSTGRES, *SHOP)
     git(folder, "init")
-    with stack.running():
-        assert (done := stack.adopt(haop)).code == 0, done
+    keep_state_in_the_folder(stack)
+    with support.folder() as disk, stack.running():
+        assert (done := stack.adopt(haop, "--backup", str(disk / "backups"), "--backup-files")).code == 0, done
+        config, keys = stack.project / "haop.toml", {"files_every": "60s", "accept_same_disk": True}
+        config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
+        succeed(haop, "up", "--yes")
+        (folder / STATE / "uploads/first").write_text("before the move")
+        succeed(haop, "restore-point", "adopted")
+        before_move = datetime.now().astimezone().isoformat()
         commit(folder, "adopted")
         old, root = stack.cluster, folder / f"{stack.project.name}-moved"
         assert dry_run(haop, old, str(root), "--host", this_host())[:2] == ["give", "copy"]
         assert (root.exists(), docker("ps", "--all", "--quiet", "--filter", f"name={root.name}")) == (False, "")
         with move_target(old, root) as new:
             refuse_a_taken_port(haop, new)
-            move_after_a_question(haop, old, root, monkeypatch)
+            said = move_after_a_question(haop, old, root, monkeypatch)
+            assert f"stay on this machine, and so do their snapshots, in {disk / 'backups'};" in said
+            assert_snapshots_go_on(haop, stack, before_move)
+            assert (timers(stack), StatusStore.of(new.project).read().problems) == ([f"{root.name}-file-timer"], {})
             commit(folder, "moved")
             miss_the_service(haop, stack, monkeypatch)
             lose_files(haop, stack, root)
+            assert str(disk / "backups") in succeed(haop, "restore-point", "cleaned").out.split()
             refuse_in_a_copy(haop, stack)
             with renamed_folder(stack):
                 there = partial(haop, "-C", str(stack.folder))
                 follow_the_folder(there, stack)
+                assert_snapshots_go_on(there, stack, before_move)
                 move_back_after_a_prune(there, stack)
+                assert_snapshots_go_on(there, stack, before_move)
+                assert timers(stack) == []
                 assert_same_refusal(there, stack.folder / root.name, "the data of an earlier move")
+
+
+def keep_state_in_the_folder(stack):
+    stack.edit('"data:', f'"./{STATE}/postgres:')
+    stack.edit("    init: true\n", f'    init: true\n    volumes: ["./{STATE}/uploads:/uploads"]\n')
+    git(stack.folder, "init", STATE)  # `git clean` spares another repository
+    (stack.folder / ".git/info/exclude").write_text(f"/{STATE}\n")
+
+
+def timers(stack):
+    return docker("ps", "--all", "--format={{.Names}}", f"--filter=name={stack.name}.*-file-timer").split()
+
+
+def assert_snapshots_go_on(haop, stack, before_move):
+    """Assert that the schedule saves a new upload but no cluster's files, and that earlier snapshots still open."""
+
+    def is_taken():
+        taken_at = json.loads(haop("status", "--json").out).get("files_backed_up_at")
+        return taken_at and datetime.fromisoformat(taken_at).timestamp() > written
+
+    first, upload = (stack.folder / STATE / "uploads" / name for name in ("first", "newest"))
+    upload.write_text(text := str(time.time()))
+    written = time.time()
+    wait_until(is_taken, deadline=180, pause=5, waiting_for="a scheduled snapshot")
+    assert re.search(r"files backed up .* ago", succeed(haop, "status").out)
+    for path, target in ((upload, datetime.now().astimezone().isoformat()), (first, before_move)):
+        path.unlink()
+        succeed(haop, "restore", "--path", str(path), "--to-time", target)
+    assert (first.read_text(), upload.read_text()) == ("before the move", text)
+    for path in (f"{STATE}/postgres", stack.project.name, f"{stack.project.name}-moved"):
+        done = haop("restore", "--path", str(stack.folder / path), "--latest")
+        assert (done.code, "has no such path" in " ".join(done.err.split())) == (2, True), done
 
 
 def assert_same_refusal(haop, target, reason):
@@ -71,8 +127,10 @@ def move_after_a_question(haop, old, root, monkeypatch):
     with monkeypatch.context() as patched:
         patched.setattr("haop.cli.dialogue.Terminal.can_answer", True)
         patched.setattr("typer.confirm", answer)
-        assert json.loads(succeed(haop, "move", str(root), "--json").out)["done"]
+        done = succeed(haop, "move", str(root), "--json")
+    assert json.loads(done.out)["done"]
     assert [*map(bool, holders)] == [False] * 3
+    return " ".join(done.err.split())
 
 
 def miss_the_service(haop, stack, monkeypatch):
