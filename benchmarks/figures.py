@@ -26,6 +26,7 @@ class Table(NamedTuple):
 
 _SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
 _INTERVAL = "{:.2f} ({:.2f} to {:.2f})"
+_BESIDE_RESTIC = "{:.1f} s; {:.1f} s ({:.1f} s)"
 SIDES = {
     "haop, local processes": "haop, processes",
     "haop, Compose": "haop, Compose",
@@ -153,6 +154,18 @@ TABLES = {
             "stored": ("a full backup on disk", "{:.0f} MiB"),
             "memory-full": ("peak memory of a full backup: 0.2 GB; 2 GB", "{:.0f} MiB; {:.0f} MiB"),
             "memory-restore": ("the same of a restore", "{:.0f} MiB; {:.0f} MiB"),
+        },
+    ),
+    "files": Table(
+        "",
+        {"10000": "10,000 files", "100000": "100,000 files"},
+        {
+            "first": ("first snapshot: haop; plain restic (haop's target)", _BESIDE_RESTIC),
+            "unchanged": ("snapshot of unchanged files, likewise", _BESIDE_RESTIC),
+            "restore": ("restore, likewise", _BESIDE_RESTIC),
+            "containers": ("haop's containers: before a scheduled snapshot; after it", "{:.0f}; {:.0f}"),
+            "processes": ("the guard's processes, likewise", "{:.0f}; {:.0f}"),
+            "memory": ("their RSS, likewise", "{:.0f} MiB; {:.0f} MiB"),
         },
     ),
     "changes": Table(
