@@ -98,7 +98,7 @@ def measure(stack: Stack, cluster: Cluster, restic: Restic, count: int) -> dict[
         stack.run("sync", "--file-system", str(plain))  # as haop does
 
     fill(uploads, count)
-    snapshots = partial(commands.take_snapshot, cluster, None, Terminal()), partial(restic, "backup", str(uploads))
+    snapshots = partial(commands.take_snapshot, cluster, "", Terminal()), partial(restic, "backup", str(uploads))
     cells = {row: compare(row, *snapshots) for row in ("first", "unchanged")}
     cells |= around_a_scheduled_snapshot(stack, cluster)
     uploads.rename(original)

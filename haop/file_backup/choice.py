@@ -5,11 +5,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import zip_longest
 
 from haop.backup import choice
 from haop.backup.choice import Route, Target
 from haop.backup.repository import Repository, local_time
-from haop.file_backup.protocol import NAME, PAIRED, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.file_backup.protocol import NAME, PAIRED, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
 from haop.model.lsn import Lsn
 
 
@@ -92,7 +93,8 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
     route = choice.find_route(backups, target, end)
     if not target.name:
         limit = backups.ended.timestamp() if backups.ended else math.inf
-        earlier = [each.ended for each in snapshots if each.began < limit and _precedes(each, route)]
+        pairs = zip_longest(snapshots, snapshots[1:])
+        earlier = [each.ended for each, following in pairs if each.began < limit and _precedes(each, following, route)]
         chosen = at_time(snapshots, max([_known_time(backups, route), *earlier]))
         return Choice(chosen.snapshot, chosen.following)
     times = [each.at for each in backups.points if each.name == target.name]
@@ -101,17 +103,20 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
     return Choice(own, until=time, is_exact=True) if own else at_time(snapshots, time + 1)  # whole seconds are stored
 
 
-def wal_position(snapshot: Snapshot) -> tuple[int, Lsn] | None:
-    """Return the primary's timeline and LSN at the start of a snapshot, if they are known."""
+def wal_position(snapshot: Snapshot, tag: str = WAL_POSITION) -> tuple[int, Lsn] | None:
+    """Return the timeline and the LSN in a snapshot's tag, if it has that."""
     with suppress(KeyError, ValueError):
-        timeline, _, lsn = snapshot.tags[WAL_POSITION].partition(":")
+        timeline, _, lsn = snapshot.tags[tag].partition(":")
         return int(timeline), Lsn.parse(lsn)
     return None
 
 
-def _precedes(snapshot: Snapshot, route: Route) -> bool:
-    position = wal_position(snapshot)
-    return bool(position and route.lsn and position[1] <= route.lsn and route.history.has(*position))
+def _precedes(snapshot: Snapshot, following: Snapshot | None, route: Route) -> bool:
+    """Return whether a snapshot was complete at the route's LSN; of the last one only the start is known."""
+    start = wal_position(snapshot)
+    is_successor = following and following.cluster_id == snapshot.cluster_id
+    end = wal_position(following, PREVIOUS_END) if following and is_successor else None
+    return bool(start and route.lsn and max(start, end or start)[1] <= route.lsn and route.history.has(*start))
 
 
 def _known_time(backups: Repository, route: Route) -> float:

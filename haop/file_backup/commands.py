@@ -5,18 +5,18 @@ import platform
 from haop.backup.config import archive_with_files
 from haop.cluster import Cluster
 from haop.errors import Degraded, HaopError
-from haop.file_backup import jobs
-from haop.file_backup.protocol import NAME, Repair
+from haop.file_backup import jobs, mounts
+from haop.file_backup.protocol import Repair
 from haop.file_backup.records import Status
 from haop.file_backup.status import StatusStore
-from haop.file_backup.task import Task, wal_tags
-from haop.model.hint import only_up
+from haop.file_backup.task import Task, wal_position
+from haop.model.hint import Hint, only_up
 from haop.model.text import size
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 
 
-def take_snapshot(cluster: Cluster, name: str | None, operator: Operator, *, full: bool = False) -> str | None:
+def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool = False) -> str | None:
     """Take the snapshot for the backup or restore point of this name. Return a summary; None if there is none to take.
 
     With `full` it reads every file again, and repairs known damage.
@@ -32,17 +32,20 @@ def take_snapshot(cluster: Cluster, name: str | None, operator: Operator, *, ful
             with operator.step("drop the damaged parts of the snapshots") as report:
                 task.repository.run(Repair(of_snapshots=False), bool, report)
         with operator.step("back up the application's files") as report:
-            taken = task.take_snapshot(wal_tags(cluster) | ({NAME: name} if name else {}), report, rereads=full)
+            taken = task.take_snapshot(lambda: wal_position(cluster), report, name=name, rereads=full)
         if repairs:
             _complete_repair(task, operator)
     except HaopError as error:
         raise Degraded(f"the application's files were not backed up: {error.message}", hint=error.hint) from error
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
+    if new := mounts.new_mounts(task.selection, task.containers()):
+        hint = Hint("add them: haop up; then repeat this command", "up")
+        raise Degraded(f"the snapshot of the application's files lacks new mounts: {', '.join(new)}", hint=hint)
     if taken.problems:
         message = f"the snapshot of the application's files is not complete: {'; '.join(taken.problems)}"
         raise Degraded(message, hint="haop explain file-backup-failed")
-    return f"files: {taken.files} with {size(taken.bytes)}, in {task.repository.description}"
+    return f"files: {taken.files} ({size(taken.bytes)}), in {task.repository.description}"
 
 
 def prune(cluster: Cluster, operator: Operator) -> int:

@@ -53,5 +53,7 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             code="file-backup-new-mount",
             severity=Severity.WARNING,
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
-            hint=Hint(f"add any that you do not need to exclude under [backup]; then {where}haop up", "up"),
+            hint=Hint(
+                f"to add them, {where or 'run: '}haop up; to leave one out, first name it in backup.exclude", "up"
+            ),
         )

@@ -13,7 +13,8 @@ JOB_FILE = "job.json"
 CACHE, BACKUPS = "/cache", "/backups"  # mount points
 STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
 # The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.
-NAME, WAL_POSITION, PAIRED, REHEARSAL, REPAIRED = "name", "wal", "paired", "rehearsal", "repaired"
+NAME, PAIRED, REHEARSAL, REPAIRED = "name", "paired", "rehearsal", "repaired"
+WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start, and at the end of the one before it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -41,6 +41,7 @@ class Status:
     pruned_at: float = 0
     files: int = 0
     bytes: int = 0
+    wal_at_end: str = ""
     selection: str = ""  # a digest of the newest snapshot's mounts
     versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
     images: Mapping[str, Image] = field(default_factory=dict)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from haop.cluster import Cluster
 from haop.file_backup import mounts
 from haop.file_backup.records import Status
-from haop.file_backup.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST, Task, versions, wal_tags
+from haop.file_backup.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST, Task, versions, wal_position
 from haop.state.core import pairing
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
@@ -21,10 +21,10 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
     while not until.wait(scaled(_LOOK_SECONDS)):
         stage = pairing.stage_of(cluster.project.records)
         if (stage is None or stage.claims_writes) and (task := Task.of(cluster)):
-            run_due_jobs(task, lambda: wal_tags(cluster))
+            run_due_jobs(task, lambda: wal_position(cluster))
 
 
-def run_due_jobs(task: Task, tags: Callable[[], Mapping[str, str]]) -> None:
+def run_due_jobs(task: Task, position: Callable[[], str]) -> None:
     """Look for new mounts, and run each job that is due. A failure is logged, and is in the status."""
     if task.status.members and task.status.read().machine != task.selection.machine:
         return  # while this machine was off, another has taken over, or the backup was turned off
@@ -35,7 +35,7 @@ def run_due_jobs(task: Task, tags: Callable[[], Mapping[str, str]]) -> None:
         return
     if SNAPSHOT in due:
         with tolerated("the application's files were not backed up"):
-            task.take_snapshot(tags(), _ignore)
+            task.take_snapshot(position, _ignore)
     if PRUNE in due:
         with tolerated("expired snapshots of the application's files were not removed"):
             task.prune(_ignore)

@@ -9,6 +9,7 @@ from functools import partial
 
 from haop.application.mount_names import unused_entries
 from haop.backup.config import Archive, Offsite
+from haop.backup.layout import FILE_SNAPSHOTS
 from haop.cluster import Cluster
 from haop.docker import file_workers
 from haop.docker.containers import Containers
@@ -70,13 +71,16 @@ def stop(project: Project) -> None:
 def turn_off(project: Project) -> None:
     """Stop backing up the files. The snapshots stay."""
     stop(project)
-    file_workers.remove_volume(Containers("", None), jobs.cache_volume(project.spec.name))
     SELECTION.remove(project)
+    file_workers.remove_volume(Containers("", None), jobs.cache_volume(project.spec.name))
 
 
 def _resumed(status: Status, destination: str) -> Status:
+    if status.taken_at and status.destination != destination:
+        message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
+        _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
     kept = status if status.destination == destination else Status(destination=destination, images=status.images)
-    return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0)
+    return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0, filled=())
 
 
 def _local_folder(project: Project, archive: Archive, earlier: Selection | None) -> str | None:
@@ -98,7 +102,9 @@ def _report_changes(earlier: Selection | None, selection: Selection, exclude: Se
     if not earlier:
         return
     if added := [each.name for each in selection.manifest.mounts if not earlier.includes(each.location)]:
-        _LOG.warning("the backup of the files also covers %s; see exclude under [backup]", ", ".join(added))
+        _LOG.warning(
+            "the backup of the files also covers %s; to leave one out: exclude under [backup]", ", ".join(added)
+        )
     for name, why in selection.omitted.items():
         if name not in earlier.omitted and why != mounts.EXCLUDED:
             _LOG.warning("not backed up: %s (%s)", name, why)

@@ -108,7 +108,9 @@ def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
             if is_in(candidate, place.location) and (candidate == place.location or not place.mount.is_file):
                 return place, candidate.removeprefix(place.location).lstrip("/")
     names = ", ".join(each.mount.name if each.is_volume else each.location for each in places)
-    raise Refused(f"--path: {path} is not backed up", hint=f"name a path in one of these: {names}")
+    raise Refused(
+        f"--path: {path} is not backed up", hint=f"name a path of this machine, not of a container, in: {names}"
+    )
 
 
 def _exists(place: Place) -> bool:

@@ -3,7 +3,7 @@
 import hashlib
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
@@ -20,7 +20,18 @@ from haop.errors import HaopError
 from haop.file_backup import jobs, mounts
 from haop.file_backup.jobs import FileRepository
 from haop.file_backup.manifest import Manifest, Mount, outermost, snapshot_path
-from haop.file_backup.protocol import BACKUPS, PAIRED, REHEARSAL, WAL_POSITION, Check, Prune, Take, Taken
+from haop.file_backup.protocol import (
+    BACKUPS,
+    NAME,
+    PAIRED,
+    PREVIOUS_END,
+    REHEARSAL,
+    WAL_POSITION,
+    Check,
+    Prune,
+    Take,
+    Taken,
+)
 from haop.file_backup.records import SELECTION, Selection, Status
 from haop.file_backup.status import StatusStore
 from haop.guard import config as guard
@@ -75,12 +86,18 @@ class Task:
             found = data_mounts.containers_of(docker, ComposeLocation(project["folder"], project["name"]))
         return [each for each in reversed(found) if ADOPTED_SERVICE_OF not in each["Labels"]]
 
-    def take_snapshot(self, tags: Mapping[str, str], report: Report, *, rereads: bool = False) -> Taken:
-        """Take a snapshot. Raises `HaopError` if there is none afterwards."""
+    def take_snapshot(
+        self, position: Callable[[], str], report: Report, *, name: str = "", rereads: bool = False
+    ) -> Taken:
+        """Take a snapshot; `position` asks for the WAL's. Raises `HaopError` if there is none afterwards."""
+        while self.repository.is_busy():  # the manifest would be outdated after a long wait
+            report("wait for the job that is running")
+            time.sleep(1)
         began, before = time.time(), self.status.read()
         with self._recording(SNAPSHOT):
             containers = self.containers()
             manifest = self._manifest(containers, before)
+            tags = {NAME: name, WAL_POSITION: position(), PREVIOUS_END: before.wal_at_end, **self.tags}
             job = Take(
                 manifest=manifest,
                 skipped=tuple(map(snapshot_path, self.selection.private)),
@@ -89,7 +106,7 @@ class Task:
                     for each in manifest.mounts
                     for pattern in excluded_in(each.name, self.archive.exclude)
                 ),
-                tags={**tags, **self.tags},
+                tags={key: value for key, value in tags.items() if value},
                 known_sqlite_files=before.sqlite_files,
                 examined_at=before.taken_at if before.selection == self.digest and not rereads else 0,
                 filled=before.filled,
@@ -97,10 +114,12 @@ class Task:
             )
             sources = {each.location: each.path for each in outermost(manifest.mounts)}
             taken = self.repository.run(job, Taken, report, read_only=sources)
+        end = position()
         self.status.update(
             lambda status: replace(
                 _with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
                 taken_at=began,
+                wal_at_end=end,
                 files=taken.files,
                 bytes=taken.bytes,
                 selection=self.digest,
@@ -150,11 +169,14 @@ class Task:
             missing = [each for each in outermost(manifest.mounts) if not _exists(docker, each)]
             used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
         in_use = [source for each in containers if each["State"] == "running" for source in mounts.mounted(each)]
-        if gone := [each.location for each in missing if each.name == COMPOSE_FOLDER or each.location in in_use]:
+        gone = [each.location for each in missing if each.name == COMPOSE_FOLDER or each.location in in_use]
+        if any(each.name == COMPOSE_FOLDER for each in missing):  # a restore could not use that snapshot
             raise HaopError(f"{gone[0]} is gone", hint="haop explain file-backup-failed")
         return replace(
             manifest,
             mounts=tuple(m for m in manifest.mounts if not any(is_in(m.location, each.location) for each in missing)),
+            problems=tuple(f"{each} is gone" for each in gone),
+            left_out=(*manifest.left_out, *mounts.new_mounts(self.selection, containers)),
             images=used,
             running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
             deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
@@ -180,10 +202,12 @@ def versions(containers: Listed) -> dict[str, str]:
     }
 
 
-def wal_tags(cluster: Cluster) -> dict[str, str]:
-    """Return the tag with the primary's WAL position, by which a restore to an LSN chooses its snapshot."""
-    primary = cluster.engine.observe().primary
-    return {WAL_POSITION: f"{primary.server.timeline}:{primary.server.lsn}"} if primary else {}
+def wal_position(cluster: Cluster) -> str:
+    """Return the primary's position, by which a restore to an LSN chooses its snapshot; "" if it is unknown."""
+    with suppress(HaopError, OSError):  # the files matter also while the database is down
+        if primary := cluster.engine.observe().primary:
+            return f"{primary.server.timeline}:{primary.server.lsn}"
+    return ""
 
 
 def _with_problem(status: Status, job: str, problem: str) -> Status:

@@ -157,6 +157,7 @@ def test_new_mount_is_a_finding_until_up_adds_it(stack):
     add_application(stack, "avatars:/avatars")
     write(stack.volume(f"{stack.name}_avatars") / "me.png", "a face")
     assert stack.problems(3) == ["file-backup-new-mount"]
+    assert "lacks new mounts" in stack.haop("restore-point", "new", code=3)
     assert "also covers avatars" in stack.haop("up")
     stack.haop("backup")
     assert restored(stack, "avatars/me.png").read_text() == "a face"
@@ -169,12 +170,15 @@ def test_mount_that_has_moved_or_is_suddenly_empty_is_a_finding_until_up(stack):
     stack.haop("backup")
     media.rename(media.with_name("unmounted"))
     media.mkdir()
+    key = media.with_name("licence.key").rename(media.with_name("away"))
     state.symlink_to(state.rename(media.with_name("large disk")))
     write(state / "moved", "yes")
 
     said = stack.haop("backup", code=3)
 
     assert "./state has become a symbolic link" in said
+    assert "licence.key is gone" in said
+    key.rename(media.with_name("licence.key"))
     assert "media had many files, and is empty" in said
     assert stack.problems(3) == ["file-backup-failed"]
     stack.haop("up")

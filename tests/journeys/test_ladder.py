@@ -27,6 +27,7 @@ def test_from_a_protected_container_to_a_cluster(folder):
         adopt(journey)
         fail_over(journey)
         restore_to(journey, moment, titles)
+        bring_back_a_deleted_file(journey)
 
 
 def all_titles(journey):
@@ -37,7 +38,7 @@ def protect(journey):
     machine, check = journey.machine, journey.check
     started = check.sql("SELECT pg_postmaster_start_time()")
     with journey.step("protection", then=PROTECTED) as writers:
-        machine.run(f"haop protect db --yes --backup {check.repository}")
+        machine.run(f"haop protect db --yes --backup {check.repository} --backup-files")
         machine.append(f"{journey.cluster}/haop.toml", "[notify]")
         machine.append(f"{journey.cluster}/.env", f'NOTIFY_URLS="{check.receiver.url}"')
         machine.run("haop up")
@@ -94,3 +95,12 @@ def restore_to(journey, moment, titles):
     journey.check(PROTECTED)
     assert journey.check.sql("SELECT name FROM pg_settings WHERE sourcefile LIKE '%auto.conf' AND name ~ 'wal'") == ""
     assert journey.machine.run("docker compose exec -T db psql -U postgres -Atc 'SHOW is_superuser'") == "on"
+
+
+def bring_back_a_deleted_file(journey):
+    run = journey.machine.run
+    run("cp docker-compose.yml notes")
+    run("haop restore-point with-notes")
+    run("rm notes")
+    run("haop restore --path notes --to-name with-notes")
+    run("cmp docker-compose.yml notes")

@@ -84,5 +84,5 @@ class FilesSetup:
         """Take a snapshot, if the running project backs up files."""
         terminal = Terminal()
         with on_interrupt(terminal.remark, lambda: "the files are backed up in the background; see: haop status"):
-            if summary := commands.take_snapshot(Cluster.of(load(root)), None, terminal):
+            if summary := commands.take_snapshot(Cluster.of(load(root)), "", terminal):
                 terminal.remark(summary)

@@ -164,6 +164,8 @@ def restore(
         confirm_production(ctx, yes=yes)
         return
     if path is not None:
+        if not has_target:
+            raise Refused("--path needs a target", hint="add --to-time TIME, --to-name NAME or --latest")
         _restore_path(ctx, path, parse_target(to_time, to_name, to_lsn, before, latest=latest), dry_run=dry_run)
         return
     target = None

@@ -26,7 +26,7 @@ from haop.unreplicated import unlogged
 _REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
 _START = {
     True: "start the application",
-    False: "start the application only if you agree, which --yes alone does not do",
+    False: "ask before starting the application; with --yes it stays stopped",
 }
 _ASK_PRODUCTION = "Does this machine replace production? For a rehearsal, answer no."
 _ASK_START = "Start the application at the end? It may send real mail, and run its jobs."

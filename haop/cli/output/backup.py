@@ -45,7 +45,7 @@ def with_files(result: Result, status: Status | None, now: datetime) -> Result:
     assert isinstance(result.document, Mapping)
     at, line = datetime.fromtimestamp(status.taken_at, UTC), "files: no snapshot yet; to take one now: haop backup"
     if status.taken_at:
-        line = f"files: {status.files} with {size(status.bytes)}, in {status.destination}; "
+        line = f"files: {status.files} ({size(status.bytes)}), in {status.destination}; "
         line += f"the newest snapshot is of {local_time(at)}, {elapsed(at, now)} ago"
     notes = ["the store refuses deletions, so no snapshot of the files expires"] * status.refuses_deletion
     facts = {"at": at.isoformat() if status.taken_at else None, "count": status.files, "bytes": status.bytes}

@@ -184,7 +184,8 @@ def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     if archive_with_files(spec.sidecars):
         at = assessment.files_backed_up_at
         yield Text.assemble(
-            ("files ", "bold"), f"backed up {elapsed(at, assessment.status.at)} ago" if at else "not backed up yet"
+            ("files ", "bold"),
+            f"backed up {elapsed(at, assessment.status.at)} ago" if at else "await their first snapshot here",
         )
     services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
     if images := dict.fromkeys(short_image(service.image) for service in services.values() if service.image):

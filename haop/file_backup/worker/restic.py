@@ -87,7 +87,7 @@ class Restic:
             elif document is not None:
                 output.documents.append(document)
             elif retry := _LONG_RETRY.search(line):
-                raise HaopError(retry[1])
+                raise HaopError(retry[1] if self.backend.folder else f"the offsite store fails: {retry[1]}")
             else:
                 output.lines.append(line)
 

@@ -27,7 +27,7 @@ def take(restic: Restic, job: Take) -> Taken:
     found = inventory.examine(tops, skipped | excluded, {*job.known_sqlite_files}, job.examined_at)
     copied, problems = _copy_sqlite_files(found.sqlite_files, job, restic)
     filled = {each.name for each in job.manifest.mounts if _count_entries(each.path) >= _MANY_FILES}
-    problems = [*_vanished_mounts(job), *problems]
+    problems = [*job.manifest.problems, *_vanished_mounts(job), *problems]
     manifest = replace(
         job.manifest,
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
