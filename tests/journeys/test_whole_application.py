@@ -142,7 +142,8 @@ def restore_the_latest_state(forge, recovery, saved):
 
 
 def restore_the_first_version(forge, shell, recovery, early, *target):
-    restore(shell, recovery, *target)
+    # The second host was lost at once, so its line in the store may lack the older WAL.
+    restore(shell, recovery, "--line", "original", *target)
     assert_works(forge, shell, version=1, listed=early, opening=early)
 
 
