@@ -18,7 +18,7 @@ from haop.file_backup import jobs, mounts, timer
 from haop.file_backup.mounts import Application
 from haop.file_backup.records import SELECTION, Selection, Status
 from haop.file_backup.status import StatusStore, save_selection, saved_selection
-from haop.file_backup.task import Task
+from haop.file_backup.task import INCOMPLETE, Task, with_problem
 from haop.project import CONFIG, Edit, Project, toml_text
 from haop.runtimes.hosts import ssh
 from haop.system.progress import Progress
@@ -80,6 +80,8 @@ def _resumed(status: Status, destination: str) -> Status:
         message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
         _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
     kept = status if status.destination == destination else Status(destination=destination, images=status.images)
+    if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
+        kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")
     return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0, filled=())
 
 

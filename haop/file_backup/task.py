@@ -117,7 +117,7 @@ class Task:
         end = position()
         self.status.update(
             lambda status: replace(
-                _with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
+                with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
                 taken_at=began,
                 wal_at_end=end,
                 files=taken.files,
@@ -159,9 +159,9 @@ class Task:
             yield
         except HaopError as error:
             problem = error.message
-            self.status.update(lambda status: replace(_with_problem(status, job, problem), attempted_at=time.time()))
+            self.status.update(lambda status: replace(with_problem(status, job, problem), attempted_at=time.time()))
             raise
-        self.status.update(lambda status: _with_problem(status, job, ""))
+        self.status.update(lambda status: with_problem(status, job, ""))
 
     def _manifest(self, containers: Listed, before: Status) -> Manifest:
         docker, manifest = Containers("", None), self.selection.manifest
@@ -210,7 +210,8 @@ def wal_position(cluster: Cluster) -> str:
     return ""
 
 
-def _with_problem(status: Status, job: str, problem: str) -> Status:
+def with_problem(status: Status, job: str, problem: str) -> Status:
+    """Return the status with this problem of a job; an empty one removes it."""
     return replace(status, problems={key: text for key, text in {**status.problems, job: problem}.items() if text})
 
 

@@ -62,6 +62,9 @@ def read(access: StoreAccess, request: Request, progress: Progress) -> StoredPro
     except Refused as error:  # its hint names commands that need a project
         error.hint = "; ".join(_contents(each) for each in found)
         raise
+    if not any(choice.wal_run(lineage.repository, route.history, each.start).segments for each in route.backups):
+        problem = f"cannot restore {route.title}: the line {lineage.name} lacks its WAL"
+        raise Refused(problem, hint="; ".join(_contents(each) for each in found))
     with progress.step("read the configuration"):
         versions = (_unpack(run("configuration", lineage.name, str(skipped))) for skipped in count())
         files = next(each for each in versions if not _is_of_other_version(each, lineage))

@@ -62,7 +62,8 @@ def finish(cluster: Cluster, files: FileRestore, begun: StoreRestore, operator: 
         operator.remark(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
         hint = f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
         raise Degraded(f"{done}, but the store does not say how the application connects", hint=hint)
-    command = start_command.of_project(application.project)
+    override = application.override
+    command = start_command.command(override) if override else start_command.of_project(application.project)
     if doubts:
         message = f"{done}, but the application may not fit them, and was not started"
         raise Degraded(message, hint=f"see to the warnings above; then: {command}")

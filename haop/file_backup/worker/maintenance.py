@@ -3,10 +3,8 @@
 import socket
 import time
 from bisect import bisect
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
-from itertools import pairwise
 from pathlib import Path
 
 from haop.errors import HaopError
@@ -22,9 +20,9 @@ def prune(restic: Restic, job: Prune) -> int:
     if restic.backend.refuses_deletion or not (snapshots := restic.snapshots()):
         return 0
     since = time.time() - job.keep_seconds
-    backups = _backup_times() if job.moments is None else {}
+    backups, standalone = _database_backups() if job.moments is None else ({}, set())
     if backups:
-        since = window_start(sorted(backups.values()), since, job.minimum)
+        since = window_start(backups, standalone, since, job.minimum)
     elif job.moments is None:
         return 0  # their disk may not be mounted
     else:
@@ -39,19 +37,18 @@ def prune(restic: Restic, job: Prune) -> int:
     return len(ids)
 
 
-def window_start(backups: Sequence[float], since: float, minimum: int) -> float:
+def window_start(backups: Mapping[str, float], standalone: Collection[str], since: float, minimum: int) -> float:
     """Return the time from which the database may be restorable to any moment. Pure.
 
     Args:
-        backups: the times of its backups, the oldest first. While restore tests fail, the daily ones outlast `keep`.
+        backups: the times of its backups, by ID. After a jump of the clock they outlast `keep`.
+        standalone: the IDs of those that stay without their later WAL, once they are older than `keep`.
         since: the start of `keep`.
         minimum: the number of backups that stay in any case.
     """
-    start = backups[max(0, min(bisect(backups, since) - 1, len(backups) - minimum))]
-    for later, earlier in pairwise(reversed(backups)):
-        if later == start and later - earlier < _LONGEST_GAP_SECONDS:
-            start = earlier
-    return min(start, since)
+    times = sorted(backups.values())
+    by_rule = times[max(0, min(bisect(times, since) - 1, len(times) - minimum))]
+    return min(since, by_rule, *(time for name, time in backups.items() if name not in standalone))
 
 
 def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float]) -> list[Snapshot]:
@@ -92,11 +89,21 @@ def repair(restic: Restic, job: Repair) -> bool:
     return True
 
 
-def _backup_times() -> dict[str, float]:
-    """Return when each backup of the database has ended, by its ID; also those from before an upgrade."""
-    found = {}
-    for path in (*Path(BACKUPS).glob("backups/*.info"), *Path(BACKUPS).glob("former/*/backups/*.info")):
-        with suppress(ValueError, IndexError, OSError):
-            found[path.stem] = datetime.strptime(path.stem, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC).timestamp()
-            found[path.stem] = float(path.read_bytes().split()[6])
-    return found
+def _database_backups() -> tuple[dict[str, float], set[str]]:
+    """Return when each backup has ended, and those that prune.sh keeps alone; also from before an upgrade."""
+    times, standalone = dict[str, float](), set[str]()
+    for folder in (Path(BACKUPS), *Path(BACKUPS).glob("former/*")):
+        tests_fail = _words(folder / "untried") or _words(folder / "unsound")  # then all later WAL is held
+        marks = ("drilled", "periodic", *([] if tests_fail else ["tried"]))
+        standalone |= {word for name in marks for word in _words(folder / name)}
+        for path in sorted(folder.glob("backups/*.info"), reverse=True):
+            with suppress(ValueError):
+                _, parent, _, _, _, _, ended = _words(path)[:7]
+                times[path.stem] = float(ended)
+                if path.stem in standalone or path.with_suffix(".keep").exists():
+                    standalone |= {path.stem, parent}
+    return times, standalone
+
+
+def _words(path: Path) -> list[str]:
+    return path.read_text(encoding="utf-8", errors="replace").split() if path.is_file() else []
