@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from haop.application.declared import PROJECT, ComposeLocation
@@ -61,6 +61,7 @@ def test_source_and_follower_share_their_snapshots_until_the_source_ends():
     assert choice.of_cluster(taken, "a", None) == taken[:4]
 
 
+@example({1, 2, 3}, 35, [11])  # during the first snapshot
 @given(st.sets(st.integers(1, 100), min_size=1), st.integers(0, 1100), st.lists(st.integers(0, 1100), max_size=4))
 def test_prune_changes_no_restore_that_the_database_still_has(times, since, moments):
     taken = [snapshot(10 * each) for each in sorted(times)]

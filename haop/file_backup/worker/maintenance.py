@@ -63,7 +63,7 @@ def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float
         for moment in (since, *moments):
             index = bisect(ends, moment)
             if cluster_id in {None, socket.gethostname()} or 0 < index < len(own):
-                needed |= {each.id for each in own[max(0, index - 1) : index + 1]}
+                needed |= {each.id for each in own[max(0, index - 1) :][:2]}
     return [each for each in snapshots if each.id not in needed]
 
 
