@@ -1,6 +1,7 @@
 """Runs one job of restic in a temporary container, so that nothing holds memory or a volume between jobs."""
 
 import json
+import os
 import secrets
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
@@ -67,7 +68,7 @@ class FileRepository:
         request = {"kind": type(job).__name__, "job": job, "store": self.store}
         files = {
             JOB_FILE: json.dumps(request, default=asdict).encode(),
-            package.ARCHIVE: package.archive_for(Path(OWN_FILES, package.ARCHIVE)),
+            package.ARCHIVE: _code(),
         }
 
         def receive(line: bytes) -> None:
@@ -115,6 +116,12 @@ class FileRepository:
             hostname=self.cluster_id,
             environment={"PYTHONPATH": f"{WORK}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **guard.time_scale()},
         )
+
+
+def _code() -> bytes:
+    """Return haop's package. The guard has it as a file; for a command, compression would take half a second."""
+    own = Path(OWN_FILES, package.ARCHIVE)
+    return package.archive_for(own) if os.path.lexists(own) else package.archive(is_compressed=False)
 
 
 def container_name(cluster: str) -> str:

@@ -18,14 +18,14 @@ _SEAL_BYTES = 64  # the zip file's comment, with which it ends
 
 
 @cache
-def archive() -> bytes:
+def archive(*, is_compressed: bool = True) -> bytes:
     """Return haop's package as a zip file. It has no times, so it changes only with the code."""
     import zipfile  # noqa: PLC0415 - `haop status` loads this module
 
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w") as file:
         for name, content in _files():
-            file.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED)
+            file.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED if is_compressed else None)
         file.comment = bytes(_SEAL_BYTES)
     body = buffer.getvalue()[:-_SEAL_BYTES]
     return body + _seal(body)
