@@ -25,6 +25,7 @@ from haop.file_backup.manifest import Manifest
 from haop.file_backup.restore import Place
 from haop.lost_machine.stored import StoredProject
 from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
 from haop.model.text import one_line, size
 from haop.project import ENV, env_file
 from haop.project.names import ID_KEY
@@ -112,7 +113,7 @@ class FileRestore:
             operator.caution(f"the files are newer than the database, whose last commit is of {choice.moment(commit)}")
         if chosen.following and chosen.until is None:
             if chosen.following.ended < commit:
-                hint = f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"'
+                hint = Hint(f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"', "restore")
                 operator.warn(f"the uploads after {choice.moment(chosen.following.began)} are not restored", hint)
             chosen = replace(chosen, until=commit)
             restore.run(stored.repository, chosen, stored.manifest, self.places, operator, only_additions=True)

@@ -14,6 +14,7 @@ from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
 from haop.errors import Refused
+from haop.model.hint import Hint
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -155,7 +156,7 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
     cluster = open_cluster(ctx)
     commands.set_kept(cluster, backup, kept=True)
     if cluster.project.spec.hosts and archive_with_files(cluster.project.spec.sidecars):
-        hint = f"keep a copy of what you need: haop restore --path PATH --to-name {backup}"
+        hint = Hint(f"keep a copy of what you need: haop restore --path PATH --to-name {backup}", "restore")
         Terminal().warn("over several hosts, the snapshot of the application's files still expires", hint)
 
 
