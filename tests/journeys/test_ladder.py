@@ -98,9 +98,9 @@ def restore_to(journey, moment, titles):
 
 
 def bring_back_a_deleted_file(journey):
-    run = journey.machine.run
-    run("cp docker-compose.yml notes")
+    run, notes = journey.machine.run, journey.machine.folder / "notes"
+    notes.write_text("to read")
     run("haop restore-point with-notes")
-    run("rm notes")
+    notes.unlink()
     run("haop restore --path notes --to-name with-notes")
-    run("cmp docker-compose.yml notes")
+    assert notes.read_text() == "to read"
