@@ -4,15 +4,25 @@ import re
 import shlex
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
-from haop.backup.tables.move_back import MoveBack
 from haop.errors import Refused
 from haop.project import Project, location
 from haop.system import privileges
 
 
-def psql_command(project: Project, database: str, plan: MoveBack, file: Path) -> str:
-    """Return the `haop psql` command that moves restored tables back, for a shell in the current folder."""
+class Rights(Protocol):
+    """The role whose code a file runs, and whether the login must be the superuser's."""
+
+    @property
+    def owner(self) -> str: ...
+
+    @property
+    def needs_superuser(self) -> bool: ...
+
+
+def psql_command(project: Project, database: str, plan: Rights, file: Path) -> str:
+    """Return the `haop psql` command that runs the file of a restore, for a shell in the current folder."""
     words = ["haop"]
     if user := privileges.switched_user():  # `haop psql` refuses root in the project of another user
         words = ["sudo", "-u", user, "haop"]

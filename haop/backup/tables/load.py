@@ -138,7 +138,7 @@ def load_dump(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
             _limit_rights(link, each, loader.owner)
         former.provide()
         for tables, statement in manifest.loads:
-            rows.update(dict.fromkeys(tables, _copy(link, statement, dump.rows())))
+            rows.update(dict.fromkeys(tables, copy_rows(link, statement, dump.rows())))
         _require_all_rows(manifest, rows, dump.counts())
         dump.finish()
         for statement in manifest.sequences:
@@ -224,7 +224,8 @@ def _limit_rights(link: BoundedConnection, item: Item, owner: str) -> None:
         link.execute(sql.SQL("REVOKE ALL ON ROUTINE {} FROM PUBLIC").format(_routine(item, item.schema)))
 
 
-def _copy(link: BoundedConnection, statement: str, pieces: Iterator[bytes]) -> int:
+def copy_rows(link: BoundedConnection, statement: str, pieces: Iterator[bytes]) -> int:
+    """Run a COPY FROM STDIN with these rows, and return their number."""
     with link.cursor() as cursor:
         with cursor.copy(statement.encode()) as copy:
             for piece in pieces:

@@ -90,10 +90,15 @@ def _address(link: BoundedConnection, item: Item) -> tuple[int, int]:
 
 def _safe_schemas(link: BoundedConnection, manifest: Manifest, owner: str) -> dict[str, str]:
     """Return the schemas for the owner's search path, each with its quoted name."""
-    unsafe = {name for (name,) in link.execute(_WITH_OTHERS_CODE, [owner])}
     needed = [fact.removeprefix(_IN_PATH) for fact in facts_to_check(manifest) if fact.startswith(_IN_PATH)]
+    return safe_schemas(link, [*manifest.used_schemas, "public", *needed], owner)
+
+
+def safe_schemas(link: BoundedConnection, names: Sequence[str], owner: str) -> dict[str, str]:
+    """Return those of the schemas in which no other role can shadow the owner's functions, with their quoted names."""
+    unsafe = {name for (name,) in link.execute(_WITH_OTHERS_CODE, [owner])}
     safe = {}
-    for name in [*manifest.used_schemas, "public", *needed]:
+    for name in names:
         ((path,),) = link.execute(query("backup/tables/search_path"), {"schemas": [name], "owner": owner})
         if path and name not in unsafe:
             safe[name] = path

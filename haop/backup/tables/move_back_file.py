@@ -37,11 +37,11 @@ def render(plan: MoveBack, checksum: str, major: int) -> str:
         "schemas": " ".join(plan.schemas),
         "address": ", ".join(map(str, plan.address)),
         "attempts": str(_ATTEMPTS),
-        "owner": _identifier(plan.owner),
-        "loader": _literal(plan.loader),
-        "subjects": _literal(", ".join(each.former_name for each in moves.subjects)),
-        "relations": ", ".join(_literal(f"{_identifier(each.home)}.{_identifier(each.name)}") for each in relations),
-        "labels": ",\n        ".join(_literal(step.label) for step in plan.steps if step.label),
+        "owner": identifier(plan.owner),
+        "loader": literal(plan.loader),
+        "subjects": literal(", ".join(each.former_name for each in moves.subjects)),
+        "relations": ", ".join(literal(f"{identifier(each.home)}.{identifier(each.name)}") for each in relations),
+        "labels": ",\n        ".join(literal(step.label) for step in plan.steps if step.label),
         "change_of_owner": _block(2, _change_of_owner(plan, checksum, major)),
         "moves": _block(3, map(_execute, moves.statements)),
         "definitions": _block(1, _definitions(plan)),
@@ -49,7 +49,7 @@ def render(plan: MoveBack, checksum: str, major: int) -> str:
         "other_tables": _block(1, _statements(_steps(plan, "other table"))),
         "grants": _block(2, _grants(plan)),
     }
-    return query("backup/tables/move_back").format(quote=_dollar_quote("".join(fields.values()), "body"), **fields)
+    return query("backup/tables/move_back").format(quote=dollar_quote("".join(fields.values()), "body"), **fields)
 
 
 def _summary(plan: MoveBack) -> Iterator[str]:
@@ -59,10 +59,15 @@ def _summary(plan: MoveBack) -> Iterator[str]:
                 yield f"-- {line}"
 
 
-def _settings(plan: MoveBack, major: int) -> Iterator[str]:
+def local_settings(major: int) -> Iterator[str]:
+    """Yield the SET statements with which the transaction of a file begins."""
     for name, value in {**session_settings(major), **_SETTINGS}.items():
         if name not in _KEPT_SETTINGS:
             yield f"SET LOCAL {name} = '{value}';"
+
+
+def _settings(plan: MoveBack, major: int) -> Iterator[str]:
+    yield from local_settings(major)
     if not plan.needs_superuser:  # for event triggers; the path is safe only for the owner
         yield f"SET LOCAL search_path = {plan.search_path};"
 
@@ -80,7 +85,7 @@ def _change_of_owner(plan: MoveBack, checksum: str, major: int) -> Iterator[str]
         if not (each.follows or (is_multirange and major >= _MULTIRANGE_FOLLOWS_OWNER)):
             objects.append(plan.moves.sql_names[each.key])
     for name in objects:
-        yield _execute(f"ALTER {name} OWNER TO {_identifier(plan.owner)}")
+        yield _execute(f"ALTER {name} OWNER TO {identifier(plan.owner)}")
     yield f"IF '{checksum}' IS DISTINCT FROM (\n{checksum_query(plan.schemas)}) THEN"
     yield f"    RAISE 'a definition in {plan.schemas[0]} has changed since the restore' USING HINT = 'Restore again.';"
     yield "END IF;"
@@ -94,16 +99,16 @@ def _definitions(plan: MoveBack) -> Iterator[str]:
 
 def _key(step: Step) -> str:
     addition, *comment = step.statements
-    name, source, target = map(_literal, (str(step.name), *step.tables))
-    return f"({name}, {source}, {target}, {_literal(addition)}, {_literal(''.join(comment))}),"
+    name, source, target = map(literal, (str(step.name), *step.tables))
+    return f"({name}, {source}, {target}, {literal(addition)}, {literal(''.join(comment))}),"
 
 
 def _grants(plan: MoveBack) -> Iterator[str]:
     for grantor, steps in groupby(_steps(plan, "revoke", "grant"), lambda step: step.grantor or plan.owner):
-        yield f"PERFORM set_config('role', {_literal(grantor)}, true);"
+        yield f"PERFORM set_config('role', {literal(grantor)}, true);"
         for step in steps:
             if step.stage == "revoke":
-                yield f"EXECUTE {_literal(step.statements[0])} || everyone;"
+                yield f"EXECUTE {literal(step.statements[0])} || everyone;"
             else:
                 yield from _statements([step])
 
@@ -122,25 +127,26 @@ def _block(depth: int, statements: Iterable[str]) -> str:
 
 
 def _execute(statement: str) -> str:
-    return f"EXECUTE {_literal(statement)};"
+    return f"EXECUTE {literal(statement)};"
 
 
-def _identifier(name: str) -> str:
+def identifier(name: str) -> str:
     """Return a name as an SQL identifier, always quoted, and without escapes, which `to_regclass` does not read."""
     return '"{}"'.format(name.replace('"', '""'))
 
 
-def _literal(text: str) -> str:
+def literal(text: str) -> str:
     """Return a dollar-quoted SQL string constant, which shows the text as it is.
 
-    >>> print(_literal("it's"), _literal("$$ $_"))
+    >>> print(literal("it's"), literal("$$ $_"))
     $$it's$$ $__$$$ $_$__$
     """
-    quote = _dollar_quote(text)
+    quote = dollar_quote(text)
     return f"{quote}{text}{quote}"
 
 
-def _dollar_quote(text: str, tag: str = "") -> str:
+def dollar_quote(text: str, tag: str = "") -> str:
+    """Return a dollar quote that does not occur in the text."""
     while f"${tag}$" in f"{text}$":
         tag += "_"
     return f"${tag}$"
