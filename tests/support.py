@@ -135,6 +135,7 @@ def make_project(
     service: bool | None = None,
     salvage: bool = True,
     hosts: Sequence[str] = (),
+    bindir: Path | None = None,
 ) -> Cluster:
     """A project with quick settings, on free ports; not started. Without a guard, nothing is repaired automatically.
 
@@ -156,6 +157,7 @@ def make_project(
         hosts=tuple(hosts),
         engine="patroni" if runtime == "hosts" else "streaming",
         first_port=None if hosts else first,
+        bindir=str(bindir) if bindir else None,
     )
     root = initialise(where, init_options).project.root
     config = root / "haop.toml"

@@ -1,7 +1,9 @@
 # Reduces the output of pg_waldump. It keeps only open transactions in memory. A FILE is DATABASE/FILENODE.
 #
-# Other input:  least COUNT        print the rows of transactions with at least so many
-#               watch FILE         and of all that change this file; "new" stands for the files that the WAL creates
+# Other input:  least COUNT        print the rows of transactions with at least so many deleted and updated ones,
+#                                  of all that have records of a system catalogue,
+#               watch FILE         of all that delete or update in this file; "new" stands for the files that the WAL creates
+#               follow FILE        and of all that write to this file, or to one created under a lock of this OID
 #               catalogue OID      print the records of this system catalogue
 #               file FILE OID      it has this file since a VACUUM FULL
 #               read LSN MARK      the WAL up to here was read; the random MARK tells this line from a name with newlines
@@ -10,12 +12,14 @@
 # Output:       record XID DATABASE ACTION NUMBER [CATALOGUE OLD-CTID NEW-CTID]
 #               commit LSN TIME XID... / FILENODE...   of a transaction with such records, with the files that it removes
 #               abort XID...
-#               rows LSN TIME FILE/d|u/COUNT...        deleted and updated by a committed transaction
+#               rows LSN TIME FILE/KIND/COUNT...       of a committed transaction: d deleted, u updated, i inserted, and
+#                                                      m moved to another partition, where they count as inserted
 #               first TIME                             of the first commit
 #               read TIME ..., end TIME ...            as in the input without MARK, with the time of the last commit so far
 #
-# By XID:       counts, keys       its rows by FILE/d|u, and those keys
-#               weight             the sum of its rows, in which a row of a watched file counts as least
+# By XID:       counts, keys       its rows by FILE/KIND, and those keys
+#               weight             the sum of its rows but the inserted, in which a watched or followed row counts as least
+#               following          it has locked a followed table
 #               previous           the details of its last printed record
 #               created, locked    its new file that is still empty, and the system catalogue that it has locked
 
@@ -49,6 +53,7 @@ function create_file(file) {
     record(file, "create")
     created[xid] = file
     if ("new" in watched) watched[file]
+    if (xid in following) followed[file]
     if (xid in locked) { rewritten[file] = locked[xid]; delete locked[xid] }
 }
 
@@ -81,17 +86,29 @@ function catalogue_record(file, oid,  block, old, new, action) {
     record(file, action, oid " " old " " new)
 }
 
-function heap_record(  file, key) {
+function count_rows(key, rows) {
+    if (!((xid, key) in counts)) keys[xid] = keys[xid] " " key
+    counts[xid, key] += rows
+}
+
+function inserted_rows() {
+    if (desc ~ /^I/) return 1
+    match(desc, /ntuples: [0-9]+|[0-9]+ tuples/)
+    return substr(desc, RSTART + (substr(desc, RSTART, 1) == "n" ? 9 : 0)) + 0
+}
+
+function heap_record(  file, kind) {
     file = file_of(substr(desc, index(desc, "#0: rel ")))
     if (!(file in catalogue)) catalogue[file] = catalogue_of(file)
     if (catalogue[file] != "") { catalogue_record(file, catalogue[file]); return }
-    if (desc ~ /^[IM]/) return
-    key = file "/u"
+    if (file in followed) weight[xid] += least
+    if (desc ~ /^[IM]/) { count_rows(file "/i", inserted_rows()); return }
+    kind = "/u"
     if (desc ~ /^D/) {
-        if (desc ~ /flags:? 0x.[89A-F]/) return  # ON CONFLICT takes its own row back
-        if (desc !~ /flags:? 0x[13579BDF]/) key = file "/d"  # else the row moves to another partition
+        if (desc ~ /flags:? 0x.[89A-F]/) { count_rows(file "/i", -1); return }  # ON CONFLICT takes its own row back
+        kind = desc ~ /flags:? 0x[13579BDF]/ ? "/m" : "/d"
     }
-    if (!counts[xid, key]++) keys[xid] = keys[xid] " " key
+    count_rows(file kind, 1)
     weight[xid] += (file in watched) ? least : 1
 }
 
@@ -112,18 +129,20 @@ function position_and_time(  lsn) {
 }
 
 # A commit names its released savepoints. One that was rolled back has an abort record of its own.
-function end_transaction(committed,  count, at, each, total, recorded, left, key, text) {
+function end_transaction(committed,  count, at, each, total, recorded, is_wanted, left, key, text) {
     if (desc ~ /^[A-Z]+_PREPARED/) xid = number_after("PREPARED", desc)
     count = split(xid list_after("; subxacts:"), xids, " ")
     for (at = 1; at <= count; at++) {
         each = xids[at]
         if (each in weight) { total += weight[each]; delete weight[each] }
-        if (each in previous) { recorded = recorded " " each; delete previous[each]; delete created[each]; delete locked[each] }
+        if (each in previous) { recorded = recorded " " each; delete previous[each]; delete created[each]; delete locked[each]; delete following[each] }
     }
-    for (at = 1; total && at <= count; at++) {
+    is_wanted = committed && (total >= least || recorded != "")
+    for (at = 1; at <= count; at++) {
         each = xids[at]
+        if (!(each in keys)) continue
         for (left = split(keys[each], own, " "); left; left--) {
-            if (committed && total >= least) sums[own[left]] += counts[each, own[left]]
+            if (is_wanted) sums[own[left]] += counts[each, own[left]]
             delete counts[each, own[left]]
         }
         delete keys[each]
@@ -136,11 +155,11 @@ function end_transaction(committed,  count, at, each, total, recorded, left, key
         gsub(/[^ ]*\//, "", text)
         print "commit", position_and_time() recorded, "/" text
     }
-    if (total >= least) {
+    if (is_wanted) {
         text = ""
         for (key in sums) text = text " " key sprintf("/%.0f", sums[key])  # mawk would print 2^31 with an exponent
         split("", sums)
-        print "rows", position_and_time() text
+        if (text != "") print "rows", position_and_time() text
     }
 }
 
@@ -149,6 +168,7 @@ function other_record(  file, word) {
     if (/^rmgr: Standby/ && word[1] == "LOCK") {
         record(word[5] "/" word[7], "lock")
         if (word[7] in catalogues) locked[xid] = word[7]
+        if ((word[5] "/" word[7]) in followed) following[xid]
     } else if (/^rmgr: Storage/ && word[1] == "CREATE" && word[2] !~ /_(fsm|vm)$/) {
         file = file_at(word[2])
         if (xid == "0") unowned[substr(file, 1, index(file, "/") - 1)] = file
@@ -181,6 +201,7 @@ $1 == "end" && $3 == mark { ending = $2 " " $4 " " $5 }
 begun { next }  # the name of a restore point or of a prepared transaction can have several lines
 $1 == "least" { least = $2 + 0 }
 $1 == "watch" { watched[$2] }
+$1 == "follow" { followed[$2] }
 $1 == "catalogue" { catalogues[$2] }
 $1 == "file" { rewritten[$2] = $3 }
 END { if (ending == "") exit 1; print "end", time_of(last_commit), ending }

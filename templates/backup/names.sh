@@ -1,4 +1,4 @@
-# --- The names of databases, schemas and tables. WAL has only their numbers; see haop/backup/changes/names.py.
+# --- The names of databases, schemas, tables and their parts. WAL has only their numbers; see haop/backup/changes/names.py.
 # The lists also have shared_preload_libraries, which a recovery needs.
 #
 #   names/TIME.gz   a whole list, and the differences of later lists of that day and timeline
@@ -122,7 +122,7 @@ databases_sql="SELECT 'database', 0, oid, pg_relation_filenode(tableoid), ctid, 
     FROM pg_database, convert_to(datname, getdatabaseencoding()) AS bytes"
 
 # One statement, so that all rows are of one snapshot. It locks no table of the application. The size is a power of two,
-# which seldom changes.
+# which seldom changes. The parts of a table are those that can be dropped alone; their lines have the form of a relation's.
 relations_sql="WITH here AS (
         SELECT oid AS database, CASE encoding WHEN 0 THEN 'SQL_ASCII' ELSE 'UTF8' END::name AS encoding
         FROM pg_database WHERE datname = current_database()
@@ -138,6 +138,21 @@ relations_sql="WITH here AS (
             LATERAL (SELECT CASE WHEN reltuples < 0 THEN pg_stat_get_live_tuples(oid) ELSE reltuples END AS size) AS estimate
         WHERE relpersistence <> 't' AND (oid >= 16384 OR coalesce(nullif(relfilenode, 0), pg_relation_filenode(oid)) <> oid)
     UNION ALL
-    SELECT concat_ws(' ', 'columns', database, oid, pg_relation_filenode('pg_attribute'),
-            (SELECT string_agg(concat(a.ctid, ' ', a.xmin), ' ' ORDER BY attnum) FROM pg_attribute AS a WHERE attrelid = oid AND attnum > 0))
-        FROM here, pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'"
+    SELECT concat_ws(' ', 'attributes', database, oid, pg_relation_filenode('pg_attribute'),
+            (SELECT string_agg(concat_ws(' ', a.ctid, a.xmin,
+                    CASE WHEN attisdropped THEN '-' ELSE encode(convert_to(attname, encoding), 'hex') END), ' ' ORDER BY attnum)
+                FROM pg_attribute AS a WHERE attrelid = oid AND attnum > 0))
+        FROM here, pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'
+    UNION ALL
+    SELECT concat_ws(' ', kind, database, part.oid, pg_relation_filenode(catalogue), place, writer,
+            encode(convert_to(name, encoding), 'hex'), 'part', 0, 0, owner)
+        FROM here, pg_class AS c JOIN (
+            SELECT 'constraint', oid, tableoid, ctid, xmin, conname, conrelid FROM pg_constraint
+                WHERE conislocal AND conparentid = 0 AND contype NOT IN ('n', 't')
+            UNION ALL
+            SELECT 'trigger', oid, tableoid, ctid, xmin, tgname, tgrelid FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0
+            UNION ALL
+            SELECT 'index', oid, i.tableoid, i.ctid, i.xmin, relname, indrelid FROM pg_index AS i JOIN pg_class ON oid = indexrelid
+                WHERE NOT relispartition AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype <> 'f')
+        ) AS part (kind, oid, catalogue, place, writer, name, owner) ON owner = c.oid
+        WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'"

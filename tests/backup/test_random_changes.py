@@ -11,6 +11,7 @@ from functools import partial
 
 import pytest
 
+from haop.backup.changes import listing
 from haop.backup.choice import Target
 from haop.backup.commit import Commit
 from haop.backup.recovery import Recovery
@@ -20,17 +21,18 @@ from tests.backup.mistakes import steps
 from tests.backup.mistakes.history import STATE, History
 from tests.backup.mistakes.ledger import Line, quoted
 from tests.backup.support import take_backup, with_repository
-from tests.conftest import MAJORS, require
+from tests.conftest import MAJORS, require_bindir
 from tests.support import Quiet
 from tests.tiers.versions import NEWEST, OLDEST
 
 
 @pytest.fixture(scope="module")
 def cluster(request):
+    bindir = require_bindir(request.param)
     with support.folder() as folder:
         # Feedback keeps dead rows, whose TOAST values PostgreSQL's CLUSTER cannot find after REINDEX CONCURRENTLY.
         parameters = {"max_prepared_transactions": "1", "hot_standby_feedback": "off"}
-        made = support.make_project(folder / "shop", postgres=require(request.param), parameters=parameters)
+        made = support.make_project(folder / "shop", postgres=request.param, bindir=bindir, parameters=parameters)
         with support.running(with_repository(made, folder / "backups")) as running:
             yield running
 
@@ -48,6 +50,8 @@ def history(cluster, seed):
 def cases():
     yield pytest.param(NEWEST, 1, id=f"pg{NEWEST}-01")
     yield pytest.param(OLDEST, 2, id=f"pg{OLDEST}-02")
+    for major in range(OLDEST + 1, NEWEST):  # pg_waldump's lines differ between the versions
+        yield pytest.param(major, 100 + major, id=f"pg{major}-{100 + major}")
     for major, first in zip(MAJORS, (3, 23), strict=True):
         for seed in range(first, first + 20):
             yield pytest.param(major, seed, id=f"pg{major}-{seed:02}", marks=pytest.mark.soak)
@@ -67,6 +71,8 @@ def test_changes_equal_the_ledger_and_before_restores_the_earlier_rows(history, 
 
     for name in (("public", "orders"), *rng.sample(names_for_filter(history), 2)):
         check(lines_of_table(history, name), start, f"--table={quoted(*name)}")
+
+    assert_range_has_every_change(history, commits)
 
     [dropped_database] = (line.entry for line in commits if line.kind == "dropped-database")
     # The long transaction has no recorded state.
@@ -94,6 +100,24 @@ def assert_listed(haop, history, expected, since, *options):
     return {line: Commit.parse(change["commit"]) for line, change in zip(lines, document["changes"], strict=True)}
 
 
+def assert_range_has_every_change(history, commits):
+    first, last = sorted(history.rng.sample([*commits], 2), key=lambda line: line.entry)
+    expected = [
+        (bool(entry.mistakes()), Counter((line.kind, topmost(entry, line), line.rows) for line in entry.lines()))
+        for entry in history.ledger[first.entry : last.entry + 1]
+        if entry.lines()
+    ]
+    with listing.between(history.cluster, commits[first], commits[last], Quiet()) as found:
+        assert [
+            (each.is_listed, Counter((change.kind.value, change.oid, change.rows) for change in each.changes))
+            for each in found
+        ] == expected
+
+
+def topmost(entry, line):
+    return entry.tables[line.oid].root if line.kind == "truncated" else line.oid
+
+
 def line_of(change, ledger):
     fields = {name: change[name] for name in Line._fields[1:]}
     for entry in ledger:
@@ -119,4 +143,4 @@ def lines_of_table(history, name):
         family = {table.oid for table in entry.tables.values() if oids & {table.oid, table.root}}
         if oids:
             lines += [line for line in entry.lines(oids) if line.oid in family or line.kind == "dropped-database"]
-    return lines
+    return [line for line in lines if line.kind != "inserted"]

@@ -200,7 +200,7 @@ def test_json_has_every_change(archive, changes):
     assert document["changes"][0] == {
         "commit": "0/7A3F120@1", "lsn": "0/7A3F120", "timeline": 1, "time": DROP.time.isoformat(), "kind": "dropped",
         "database": "shop", "database_oid": 16384, "schema": 'a"', "table": "b\n", "earlier_name": None, "oid": 16390,
-        "filenode": None, "rows": None, "undone": True,
+        "filenode": None, "rows": None, "undone": True, "part": None, "columns": None,
     }  # fmt: skip
 
 

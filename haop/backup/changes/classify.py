@@ -5,11 +5,14 @@ import math
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from datetime import datetime
+from dataclasses import replace
+from datetime import datetime, timedelta
 from functools import cache
+from itertools import chain
 from typing import NamedTuple
 
-from haop.backup.changes import timescale
+from haop.backup.changes import frameworks, timescale
+from haop.backup.changes.effects import Effects
 from haop.backup.changes.model import FEW_ROWS, MANY_ROWS, Change, Kind, Query, TableName
 from haop.backup.changes.names import SHARED, Entry, SystemCatalog
 from haop.backup.changes.own import is_own
@@ -20,7 +23,8 @@ from haop.model.lsn import Lsn
 
 # For a commit of the period: its spelling, its timeline, and whether it was undone. For any other None.
 Locate = Callable[[Lsn, datetime], tuple[Commit, int, bool] | None]
-_KINDS = {b"d": Kind.DELETED, b"u": Kind.UPDATED}
+_KINDS = {b"d": Kind.DELETED, b"u": Kind.UPDATED, b"m": Kind.UPDATED, b"i": Kind.INSERTED}
+_REFILL = timedelta(minutes=1)  # after a TRUNCATE
 
 
 class _Subject(NamedTuple):
@@ -31,6 +35,10 @@ class _Subject(NamedTuple):
     table: TableName | None = None
     earlier_name: TableName | None = None
     least_rows: int = MANY_ROWS
+    created: int = 0
+
+
+_Count = tuple[_Subject, Kind]
 
 
 class Classifier:
@@ -45,23 +53,38 @@ class Classifier:
 
     def changes(self) -> Iterator[Change]:
         """Yield the changes of definitions and rows that the query asks for, in commit order."""
-        return heapq.merge(self._definitions(), self._rows(), key=lambda change: change.commit.lsn.position)
+        definitions: dict[int, list[Change]] = {}
+        for effects in self._reading.transactions:
+            for change in self._definitions(effects):
+                definitions.setdefault(effects.position, []).append(change)
+        both = chain.from_iterable(definitions.values()), self._rows(definitions)
+        return heapq.merge(*both, key=lambda change: change.commit.lsn.position)
 
     def _find_tables(self, database: int) -> ChangedTables:
         own = (each for each in self._reading.transactions if each.database == database)
         return ChangedTables(self._catalogs[database], own)
 
-    def _definitions(self) -> Iterator[Change]:
-        for effects in self._reading.transactions:
-            database, position = effects.database, effects.position
-            if not (location := self._locate(Lsn(position), effects.time)):
-                continue
-            if (dropped := effects.dropped_database) and (subject := self._dropped_database(dropped, position)):
-                yield _change(location, effects.time, Kind.DROPPED_DATABASE, subject)
-            changed = dict(self._tables(database).by_kind(effects))
-            for kind, oid in dict.fromkeys(self._topmost(database, changed, position)):
-                if subject := self._subject(database, oid, position):
-                    yield _change(location, effects.time, kind, subject)
+    def _definitions(self, effects: Effects) -> Iterator[Change]:
+        database, position = effects.database, effects.position
+        if not (location := self._locate(Lsn(position), effects.time)):
+            return
+        if (dropped := effects.dropped_database) and (subject := self._dropped_database(dropped, position)):
+            yield _change(location, effects.time, Kind.DROPPED_DATABASE, subject)
+        tables = self._tables(database)
+        for kind, oid in dict.fromkeys(self._topmost(database, dict(tables.by_kind(effects)), position)):
+            if subject := self._subject(database, oid, position):
+                columns = tables.columns(effects, oid) if kind is Kind.COLUMNS_CHANGED else None
+                yield replace(_change(location, effects.time, kind, subject), columns=columns)
+        for kind, subject, name in self._dropped_parts(effects):
+            yield replace(_change(location, effects.time, kind, subject), part=name)
+
+    def _dropped_parts(self, effects: Effects) -> Iterator[tuple[Kind, _Subject, str | None]]:
+        """Yield the dropped parts and views that the query asks for, without TimescaleDB's copies in its chunks."""
+        database, position = effects.database, effects.position
+        for kind, oid, name in self._tables(database).dropped_parts(effects):
+            subject = self._selected_ancestry(database, oid, position) and self._subject(database, oid, position)
+            if subject and not (subject.table and timescale.is_internal(subject.table)):
+                yield kind, subject, name
 
     def _topmost(
         self, database: int, changed: Mapping[Kind, Collection[int]], position: int
@@ -73,7 +96,9 @@ class Classifier:
                 name, above = _table_name(self._catalogs[database].named, oid, position), selected[1:]
                 if not selected or any(each in oids for each in above) or (name and timescale.is_compressed(name)):
                     continue
-                if not (kind is Kind.DROPPED and above and name and timescale.is_chunk(name)):
+                if kind is Kind.TRUNCATED and self._query.commits:
+                    yield kind, selected[-1]
+                elif not (kind is Kind.DROPPED and above and name and timescale.is_chunk(name)):
                     yield kind, oid
                 elif above[0] not in changed[Kind.TRUNCATED]:
                     yield Kind.DROPPED_CHUNKS, above[0]
@@ -88,7 +113,26 @@ class Classifier:
             return None
         return self._subject(database, UNKNOWN, position)
 
-    def _rows(self) -> Iterator[Change]:
+    def _rows(self, definitions: Mapping[int, Sequence[Change]]) -> Iterator[Change]:
+        """Yield the changes of rows: all of a commit that is listed, because a key may have cascaded from a few."""
+        query = self._query
+        truncations: dict[tuple[int, int | None], list[datetime]] = defaultdict(list)
+        for change in chain.from_iterable(definitions.values()):
+            if change.kind is Kind.TRUNCATED:
+                truncations[change.database_oid, change.oid].append(change.time)
+        for lsn, time, sums, large in self._row_counts():
+            if not (location := self._locate(lsn, time)):
+                continue
+            is_listed = bool(large) or lsn.position in definitions
+            is_listed = is_listed or any(_is_bookkeeping(*each, time, truncations) for each in sums)
+            for (subject, kind), total in sums.items():
+                is_companion = is_listed and subject.oid and not query.tables
+                is_internal = subject.table and timescale.is_compressed(subject.table)
+                if total > 0 and ((subject, kind) in large or query.commits or (is_companion and not is_internal)):
+                    yield _change(location, time, kind, subject, total, is_minor=not is_listed)
+
+    def _row_counts(self) -> Iterator[tuple[Lsn, datetime, Mapping[_Count, int], Collection[_Count]]]:
+        """Yield each commit of the script's row counts with its rows by table and kind, and which of them are many."""
         owners: dict[bytes, tuple[int, _Subject | None, int]] = {}  # by file, until the next turn
         next_turn = 0.0
         self._reading.rows.seek(0)
@@ -99,26 +143,30 @@ class Classifier:
                 owners.clear()
                 at = bisect_right(self._turns, lsn.position)
                 next_turn = self._turns[at] if at < len(self._turns) else math.inf
-            sums: dict[tuple[_Subject, bytes], int] = defaultdict(int)
-            large: set[tuple[_Subject, bytes]] = set()
+            sums: dict[_Count, int] = defaultdict(int)
+            large: set[_Count] = set()
             for each in sorted(counts):
-                file, kind, rows = each.rsplit(b"/", 2)
+                file, letter, rows = each.rsplit(b"/", 2)
                 if file not in owners:
                     database, number = map(int, file.split(b"/"))
                     owners[file] = self._owner(database, number, lsn.position)
                 oid, subject, least = owners[file]
-                if subject and self._tables(subject.database_oid).outlives(oid, lsn.position):
-                    sums[subject, kind] += int(rows)
-                    if int(rows) >= least or sums[subject, kind] >= subject.least_rows:
-                        large.add((subject, kind))
-            # A key may have cascaded from a few rows, without which the many cannot be put back.
-            is_whole = not self._query.tables and bool(large)
-            for (subject, kind), total in sums.items():
-                may_cascade = subject.oid and not (subject.table and timescale.is_compressed(subject.table))
-                if (subject, kind) in large or (is_whole and may_cascade):
-                    moment = datetime.fromisoformat(time.decode())
-                    if location := self._locate(lsn, moment):
-                        yield _change(location, moment, _KINDS[kind], subject, total)
+                if not (subject and self._tables(subject.database_oid).outlives(oid, lsn.position)):
+                    continue
+                kind = _KINDS[letter]
+                if kind is Kind.INSERTED and self._is_rewrite(file, lsn.position):
+                    continue
+                sums[subject, kind] += int(rows)
+                if letter == b"m":
+                    sums[subject, Kind.INSERTED] -= int(rows)
+                if kind is not Kind.INSERTED and (int(rows) >= least or sums[subject, kind] >= subject.least_rows):
+                    large.add((subject, kind))
+            if sums:
+                yield lsn, datetime.fromisoformat(time.decode()), sums, large
+
+    def _is_rewrite(self, file: bytes, position: int) -> bool:
+        database, number = map(int, file.split(b"/"))
+        return self._catalogs[database].rewritten_at.get(number) == position
 
     def _owner(self, database: int, file: int, position: int) -> tuple[int, _Subject | None, int]:
         """Return the table of a file, the table that its rows are counted for, and how many are many for that file."""
@@ -172,13 +220,27 @@ class Classifier:
         if is_own(database_name, table[0] if table else None) or (table and timescale.is_catalog(table)):
             return None
         least = self._least_rows(database, oid, position)
-        return _Subject(database, database_name, oid or None, None if oid else file, table, earlier, least)
+        created = catalog.created(oid) or 0
+        return _Subject(database, database_name, oid or None, None if oid else file, table, earlier, least, created)
 
     def _least_rows(self, database: int, oid: int, position: int) -> int:
         if self._query.tables and self._is_asked(database, oid):
             return 1
         listed = self._catalogs[database].last_listed(SystemCatalog.CLASS, oid, position)
         return max(FEW_ROWS, listed.size // 2) if listed and listed.size else MANY_ROWS
+
+
+def _is_bookkeeping(
+    subject: _Subject, kind: Kind, time: datetime, truncations: Mapping[tuple[int, int | None], Sequence[datetime]]
+) -> bool:
+    """Return whether a framework has recorded the reversal of a migration, or has refilled a truncated table."""
+    name = subject.table[1] if subject.table else ""
+    if kind is Kind.DELETED:
+        return frameworks.has_migrations(name)
+    if kind is Kind.UPDATED:
+        return name == frameworks.CONTENT_TYPES
+    times = truncations.get((subject.database_oid, subject.oid), ()) if frameworks.is_refilled(name) else ()
+    return any(each <= time <= each + _REFILL for each in times)
 
 
 def _table_name(look_up: Callable[[int, int, int], Entry | None], oid: int, position: int) -> TableName | None:
@@ -188,7 +250,13 @@ def _table_name(look_up: Callable[[int, int, int], Entry | None], oid: int, posi
 
 
 def _change(
-    location: tuple[Commit, int, bool], time: datetime, kind: Kind, subject: _Subject, rows: int | None = None
+    location: tuple[Commit, int, bool],
+    time: datetime,
+    kind: Kind,
+    subject: _Subject,
+    rows: int | None = None,
+    *,
+    is_minor: bool = False,
 ) -> Change:
     return Change(
         commit=location[0],
@@ -203,4 +271,6 @@ def _change(
         oid=subject.oid,
         filenode=subject.filenode,
         rows=rows,
+        created=subject.created,
+        is_minor=is_minor,
     )

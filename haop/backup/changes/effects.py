@@ -14,23 +14,10 @@ RENAME, SET SCHEMA update an indexed column of pg_class, which is never a HOT up
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import NamedTuple
 
-from haop.backup.changes.names import FIRST_USER_OID, SystemCatalog
-from haop.backup.changes.system_catalogs import DatabaseCatalogs, Row
-
-
-class Record(NamedTuple):
-    """A line `record` of `templates/backup/changes.awk`."""
-
-    order: int
-    xid: int
-    database: int
-    action: str
-    number: int  # an OID for "lock" and "drop-database", else a filenode
-    catalog: int = 0
-    old: str = "-"
-    new: str = "-"
+from haop.backup.changes.names import FIRST_USER_OID, PARTS, SystemCatalog
+from haop.backup.changes.parts import Part, dropped_parts
+from haop.backup.changes.system_catalogs import DatabaseCatalogs, Record, Row
 
 
 @dataclass(slots=True, kw_only=True)
@@ -47,6 +34,9 @@ class Effects:
     rewritten: list[Row] = field(default_factory=list)
     widened: list[Row] = field(default_factory=list)  # they have a new column
     columns: list[tuple[Row, Row | None]] = field(default_factory=list)  # each with the table last rewritten before it
+    column_names: dict[Row, str] = field(default_factory=dict)  # before the commit, as far as they are known
+    new_columns: set[Row] = field(default_factory=set)  # those of `columns` that the transaction has added
+    parts: list[Part] = field(default_factory=list)  # dropped
     dropped_tables: int = 0  # counted by their types, without those that the WAL has created
     created_tables: int = 0
     dropped_database: int | None = None
@@ -72,6 +62,7 @@ class Interpreter:
         self._updated_columns: list[Row] = []
         self._follows_inheritance = self._moves_partition = False
         self._deleted_types = 0
+        self._follows_new_column = False
 
     def run(self, records: Sequence[Record]) -> bool:
         """Interpret a transaction's WAL records, and return whether the transaction may have changed a table.
@@ -79,7 +70,8 @@ class Interpreter:
         What it did goes into the `Effects` that the constructor got.
         """
         effects = self._effects
-        for index, record in enumerate(records):
+        parts = [*dropped_parts(self._catalog, records, effects.position)]
+        for index, record in enumerate(each for each in records if each.catalog not in PARTS):
             if record.catalog != SystemCatalog.ATTRIBUTE:
                 self._end_columns(at_inheritance=record.catalog == SystemCatalog.INHERITS)
             if not record.catalog:
@@ -103,7 +95,14 @@ class Interpreter:
             return False
         effects.is_unexplained = bool(effects.removed_files and effects.locked) and SystemCatalog.CLASS not in catalogs
         effects.dropped_tables += self._deleted_types // 2  # a table has a row type and an array type
+        effects.parts = [each for each in parts if each.row.oid] or self._unlisted_part(parts)
         return self._discard_new_relations()
+
+    def _unlisted_part(self, parts: Sequence[Part]) -> list[Part]:
+        """Return one part that no list has shown, unless it may have gone with a table, a column or another part."""
+        if self._deleted_types or self._effects.columns or self._moves_partition:
+            return []
+        return sorted(parts, key=lambda part: PARTS.index(part.catalog))[:1]
 
     def _rewrite_catalog(self, records: Sequence[Record]) -> None:
         effects = self._effects
@@ -130,7 +129,7 @@ class Interpreter:
             for column, rewritten in effects.columns
             if existed(column.table) and (column.oid or has_other_locks)
         ]
-        changes = effects.deleted or effects.widened or effects.emptied or effects.columns
+        changes = effects.deleted or effects.widened or effects.emptied or effects.columns or effects.parts
         return bool(changes or effects.dropped_database or effects.is_unexplained)
 
     def _storage(self, record: Record) -> None:
@@ -151,17 +150,9 @@ class Interpreter:
         elif record.action == "drop-database":
             effects.dropped_database = number
 
-    def _track_row(self, record: Record) -> Row:
-        if record.action == "insert":
-            row = Row(created=self._effects.position)
-        else:
-            row = self._catalog.delete(record.number, record.old, record.xid)
-        if record.action != "delete":
-            self._catalog.insert(record.number, record.new, record.xid, row)
-        return row
-
     def _relation(self, record: Record, index: int) -> None:
-        row = self._track_row(record)
+        row = self._catalog.track(record, self._effects.position)
+        self._follows_new_column = False
         if record.action == "insert":
             self._create(row)
         elif record.action == "delete":
@@ -205,6 +196,7 @@ class Interpreter:
             if not row.has_no_file:
                 self._identify(row, self._only_lock())
             self._effects.widened.append(row)
+            self._follows_new_column = True
 
     def _drop(self, row: Row) -> None:
         effects = self._effects
@@ -218,6 +210,7 @@ class Interpreter:
             if row.oid and (other := self._updated.get(row)):
                 self._identify(other, self._created[row])
                 self._catalog.files[row.oid] = other
+                self._catalog.rewritten_at[row.oid] = effects.position
                 effects.rewritten.append(other)
             row.is_table = False
 
@@ -238,14 +231,23 @@ class Interpreter:
                 effects.dropped_tables -= 1
 
     def _other_row(self, record: Record) -> None:
-        row = self._track_row(record)
+        row = self._catalog.track(record, self._effects.position)
         if record.catalog != SystemCatalog.ATTRIBUTE:
             if record.action == "update":
                 self._catalog.mark_uncertain(record.catalog, self._effects.position, row, None)
         elif record.action == "delete":
             self._deleted_columns.append(row)
         elif record.action != "insert":
-            self._updated_columns.append(row)
+            self._update_column(row)
+
+    def _update_column(self, row: Row) -> None:
+        effects = self._effects
+        if self._follows_new_column and not (row.oid or row.updated):  # it gets its default
+            effects.new_columns.add(row)
+        if row.name:
+            effects.column_names[row] = row.name
+        row.name, row.updated, self._follows_new_column = None, effects.position, False
+        self._updated_columns.append(row)
 
     def _end_columns(self, *, at_inheritance: bool) -> None:
         """End a series of records of pg_attribute: count it as changed columns, or as a moved partition."""

@@ -3,7 +3,8 @@
 import heapq
 import math
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -11,8 +12,9 @@ from functools import partial
 from haop.backup import choice, commands
 from haop.backup.changes import names, start
 from haop.backup.changes.classify import Classifier
-from haop.backup.changes.model import Change, Listing, Query, Unread
-from haop.backup.changes.names import NameList, SystemCatalog
+from haop.backup.changes.model import Change, Listing, Query, TableName, Transaction, Unread, by_commit
+from haop.backup.changes.names import FIRST_USER_OID, NameList, SystemCatalog
+from haop.backup.changes.own import is_own
 from haop.backup.changes.reading import Reading
 from haop.backup.choice import WalRun
 from haop.backup.commit import Commit, Histories
@@ -20,7 +22,7 @@ from haop.backup.identifiers import format_table_name
 from haop.backup.repository import History, Repository
 from haop.backup.service import BackupService, started
 from haop.cluster import Cluster
-from haop.errors import DeadlineExceeded
+from haop.errors import DeadlineExceeded, Refused
 from haop.model.lsn import Lsn
 from haop.model.text import size
 from haop.system.clock import SYSTEM_CLOCK
@@ -29,6 +31,7 @@ from haop.system.waiting import wait_until
 
 _ARCHIVE_SECONDS = 15.0  # for the archive to follow a new primary
 _CLOCK_MARGIN = timedelta(seconds=5)  # a segment's time is that of the archive's machine, to the second
+_LIST_HINT = "list the commits: haop backup changes"
 
 
 @contextmanager
@@ -43,10 +46,8 @@ def find(cluster: Cluster, query: Query, progress: Progress) -> Iterator[Listing
     service = commands.fullest_service(cluster)
     with ExitStack() as files:
         with progress.step("read the WAL") as say, started(cluster, service.name):
-            # The names come first: a list is of use only if the WAL up to it is archived.
-            printed = service.run("names", "print", f"{query.since.astimezone(UTC):%Y%m%dT%H%M%SZ}").splitlines()
-            lists = names.parse(printed)
-            search = _Search(service, _contents(service, has_primary="recorded" in printed[:1]), lists, query, files)
+            lists, found = _names_and_contents(service, query.since)
+            search = _Search(service, found, lists, query, files)
             search.run(say)
         yield Listing(
             changes=heapq.merge(*search.changes, key=lambda change: change.time),
@@ -57,7 +58,58 @@ def find(cluster: Cluster, query: Query, progress: Progress) -> Iterator[Listing
                 for each in names.merged(lists)
                 if each.kind == "closed" and query.database in {None, each.name}
             ],
+            present_tables=_present_tables(lists),
         )
+
+
+@contextmanager
+def between(cluster: Cluster, first: Commit, last: Commit, progress: Progress) -> Iterator[Iterator[Transaction]]:
+    """Yield all commits from `first` to `last` that changed a table, each with all of its changes, however small.
+
+    Rows of partitions and children count for their topmost parent.
+
+    Raises:
+        Refused: `first` or `last` is no such commit of the current history, or the WAL between them cannot be read.
+        HaopError: backups are not configured, or their service fails.
+    """
+    if last.lsn < first.lsn:
+        raise Refused(f"{last} is earlier than {first}", hint=f"give the earlier commit first: {last}..{first}")
+    service = commands.fullest_service(cluster)
+    with ExitStack() as files:
+        with progress.step("read the WAL") as say, started(cluster, service.name):
+            query = Query(since=_time_before(service.read(), first), commits=(first, last))
+            lists, found = _names_and_contents(service, query.since)
+            read = _Search(service, found, lists, query, files).read_range(first, last, say)
+            missing = {first.lsn, last.lsn}
+            for change in read():
+                missing.discard(change.commit.lsn)
+        if missing:
+            raise Refused(f"no commit at {min(missing)} has changed a table", hint=_LIST_HINT)
+        yield by_commit(read())
+
+
+def _time_before(found: Repository, commit: Commit) -> datetime:
+    """Return a time that is before a commit, with a margin: the time of a segment is that of its file."""
+    number = found.number(commit.lsn) - 1
+    segment = found.segments.get((found.history.timeline_of(max(number, 0), found.segment_bytes), number))
+    return segment.written - timedelta(days=1) if segment else datetime.fromtimestamp(0, UTC)
+
+
+def _names_and_contents(service: BackupService, since: datetime) -> tuple[list[NameList], Repository]:
+    # The names come first: a list is of use only if the WAL up to it is archived.
+    printed = service.run("names", "print", f"{since.astimezone(UTC):%Y%m%dT%H%M%SZ}").splitlines()
+    return names.parse(printed), _contents(service, has_primary="recorded" in printed[:1])
+
+
+def _present_tables(lists: Sequence[NameList]) -> Mapping[int, Mapping[TableName, int]]:
+    entries = [entry for each in lists for entry in each.entries]
+    schemas = {(each.database, each.oid): each.name for each in entries if each.catalog is SystemCatalog.NAMESPACE}
+    restored = {each[:3] for each in entries if is_own(None, schemas.get((each.database, each.schema)))}
+    tables: dict[int, dict[TableName, int]] = defaultdict(dict)
+    for each in names.merged(lists):
+        if each.kind in {"r", "p"} and each.oid >= FIRST_USER_OID and not each.parent and each[:3] not in restored:
+            tables[each.database][schemas.get((each.database, each.schema), ""), each.name] = each.oid
+    return tables
 
 
 def _contents(service: BackupService, *, has_primary: bool) -> Repository:
@@ -114,6 +166,26 @@ class _Search:
                     self._add_unread(last_commit, restore.at, f"the WAL that a restore has undone ends at {end}")
                 read.append(history)
 
+    def read_range(self, first: Commit, last: Commit, say: Callable[[str], None]) -> Callable[[], Iterator[Change]]:
+        """Read the WAL from one commit to another, and return a function that iterates over its changes."""
+        found, history = self._found, self._found.history
+        for commit in first, last:
+            if not (containing := self._histories.containing(commit)):
+                raise Refused(f"the archive has no WAL at {commit}", hint=_LIST_HINT)
+            if containing.timeline_at(commit.lsn) != history.timeline_at(commit.lsn):
+                raise Refused(f"a restore of the whole cluster has already undone {commit}", hint=_LIST_HINT)
+        for wal in choice.wal_runs(found, history):
+            if wal.segments and wal.start <= first.lsn and found.number(first.lsn) <= wal.segments[-1][1]:
+                reading = self._reading(history, wal, first.lsn.position, last.lsn, say)
+                if reading.end <= last.lsn and not self._has_all_commits(history, reading):
+                    break
+                if any(
+                    each.is_unexplained and first.lsn <= Lsn(each.position) <= last.lsn for each in reading.transactions
+                ):
+                    break
+                return Classifier(reading, self._query, partial(self._locate, history, 0, wal.limit)).changes
+        raise Refused(f"not all WAL from {first} to {last} can be read", hint="check it: haop backup verify")
+
     def _read_history(
         self, history: History, fork: int, say: Callable[[str], None]
     ) -> tuple[datetime | None, Lsn | None]:
@@ -133,6 +205,8 @@ class _Search:
                 damaged = self._damage(history, reading)
                 if first == wal.start.position:
                     begin = reading.first_commit or found.segments[damaged or wal.segments[-1]].written
+                    if is_first:  # an idle cluster's first commit may come long after its first backup
+                        begin = min([begin, *(each.at for each in found.backups if each.start >= wal.start)])
                     self._add_unread_before_run(last_commit, begin, missing, is_first=is_first)
                 last_commit, end = reading.last_commit or last_commit, reading.end
                 if query.until and last_commit and last_commit > query.until:
@@ -149,20 +223,26 @@ class _Search:
         return last_commit, end
 
     def _read(self, history: History, wal: WalRun, first: int, fork: int, say: Callable[[str], None]) -> Reading:
+        reading = self._reading(history, wal, first, self._query.until, say)
+        self.changes.append(Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit)).changes())
+        if times := [each.time for each in reading.transactions if each.is_unexplained]:
+            reason = "a database's catalogue was rewritten by VACUUM FULL before its names were recorded"
+            self._add_unread(reading.first_commit, times[-1], reason)
+        return reading
+
+    def _reading(
+        self, history: History, wal: WalRun, first: int, until: datetime | Lsn | None, say: Callable[[str], None]
+    ) -> Reading:
         found = self._found
         first, lists = start.lists_from(self._lists, history, wal.start.position, first)
         wal = start.with_open_transactions(self._service, wal, first, found.segment_bytes)
         total = size(len(wal.segments) * found.segment_bytes)
         rows = self._files.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - the stack closes it
-        reading = Reading(wal, lists, rows, self._query.until)
+        reading = Reading(wal, lists, rows, until)
         settings = [*start.awk_settings(self._query, lists)]
         reading.run(self._service, settings, lambda lsn: say(f"{size(lsn - wal.start)} of {total}"))
         if self._has_all_commits(history, reading):
             reading.learn_lists(math.inf)  # a list may be a little ahead of the flushed WAL
-        self.changes.append(Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit)).changes())
-        if times := [each.time for each in reading.transactions if each.is_unexplained]:
-            reason = "a database's catalogue was rewritten by VACUUM FULL before its names were recorded"
-            self._add_unread(reading.first_commit, times[-1], reason)
         return reading
 
     def _has_all_commits(self, history: History, reading: Reading) -> bool:
@@ -194,7 +274,10 @@ class _Search:
         self, history: History, fork: int, limit: Lsn | None, lsn: Lsn, time: datetime
     ) -> tuple[Commit, int, bool] | None:
         query = self._query
-        if time < query.since or (query.until and time > query.until):
+        if query.commits:
+            if not query.commits[0].lsn <= lsn <= query.commits[1].lsn:
+                return None
+        elif time < query.since or (query.until and time > query.until):
             return None
         if lsn.position < fork or (limit and lsn >= limit):
             return None

@@ -1,9 +1,11 @@
 """The question of `haop backup changes`, and its answer."""
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
+from itertools import groupby
+from typing import NamedTuple
 
 from haop.backup.commit import Commit
 
@@ -22,6 +24,27 @@ class Kind(StrEnum):
     COLUMNS_CHANGED = "columns-changed"
     DELETED = "deleted"
     UPDATED = "updated"
+    INSERTED = "inserted"  # by a commit that is listed for another reason
+    DROPPED_CONSTRAINT = "dropped-constraint"
+    DROPPED_INDEX = "dropped-index"
+    DROPPED_TRIGGER = "dropped-trigger"
+    DROPPED_VIEW = "dropped-view"  # also a materialized one
+
+    @property
+    def is_of_rows(self) -> bool:
+        """Whether such a change leaves all definitions as they are."""
+        return self in _OF_ROWS
+
+
+_OF_ROWS = frozenset({Kind.TRUNCATED, Kind.DELETED, Kind.UPDATED, Kind.INSERTED})
+
+
+class Columns(NamedTuple):
+    """What a commit did to the columns of a table."""
+
+    added: bool = False
+    dropped: tuple[str | None, ...] = ()  # None: the name was not recorded
+    altered: bool = False  # another type, name, default or NOT NULL; or a drop that no later list of names shows
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,6 +53,7 @@ class Query:
     until: datetime | None = None
     database: str | None = None  # None: all
     tables: Sequence[TableName] = ()  # only the tables that have or had these names, with every delete and update
+    commits: tuple[Commit, Commit] | None = None  # the first and the last; with every change of every table
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +71,33 @@ class Change:
     oid: int | None = None
     filenode: int | None = None  # if not even the table's OID is known
     rows: int | None = None
+    part: str | None = None  # the name of the table's dropped constraint, index or trigger
+    columns: Columns | None = None
+    created: int = 0  # the position of the commit that created the table; 0: before the WAL that was read
+    is_minor: bool = False  # only a query for a range of commits finds it
     undone: bool = False  # by a restore of the whole cluster
+
+
+@dataclass(frozen=True, slots=True)
+class Transaction:
+    """The changes of one commit."""
+
+    commit: Commit
+    time: datetime
+    database: str | None
+    changes: Sequence[Change]
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether `haop backup changes` shows this commit without --table."""
+        return not all(each.is_minor for each in self.changes)
+
+
+def by_commit(changes: Iterator[Change]) -> Iterator[Transaction]:
+    """Group the consecutive changes of each commit."""
+    for (commit, time), group in groupby(changes, lambda change: (change.commit, change.time)):
+        own = [*group]
+        yield Transaction(commit, time, own[0].database, own)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,3 +121,5 @@ class Listing:
     unread: Sequence[Unread]
     unknown_names: Sequence[str]  # the tables and the database of the query that no list of names has
     closed_databases: Sequence[str] = ()  # their tables have no names: the monitoring role may not connect
+    # By the OID of each database: the OIDs of its present tables, without partitions and those that a restore made.
+    present_tables: Mapping[int, Mapping[TableName, int]] = field(default_factory=dict)

@@ -20,12 +20,16 @@ class SystemCatalog(IntEnum):
     ATTRIBUTE = 1249
     CLASS = 1259
     DATABASE = 1262
+    CONSTRAINT = 2606
     DEPEND = 2608
+    INDEX = 2610
     INHERITS = 2611
     NAMESPACE = 2615
     REWRITE = 2618
+    TRIGGER = 2620
 
 
+PARTS = (SystemCatalog.CONSTRAINT, SystemCatalog.INDEX, SystemCatalog.TRIGGER)  # of a table
 SHARED = 0  # the database of pg_database
 FIRST_USER_OID = 16384
 
@@ -33,14 +37,18 @@ _CATALOGS = {
     "database": SystemCatalog.DATABASE,
     "schema": SystemCatalog.NAMESPACE,
     "relation": SystemCatalog.CLASS,
-    "columns": SystemCatalog.ATTRIBUTE,
+    "columns": SystemCatalog.ATTRIBUTE,  # without their names, before format 10
+    "attributes": SystemCatalog.ATTRIBUTE,
+    "constraint": SystemCatalog.CONSTRAINT,
+    "index": SystemCatalog.INDEX,
+    "trigger": SystemCatalog.TRIGGER,
 }
 
 Key = tuple[SystemCatalog, int, int]  # with the database and the OID
 
 
 class Entry(NamedTuple):
-    """A database, a schema, a relation, or the columns of a table."""
+    """A database, a schema, a relation, the columns of a table, or one of its constraints, indexes and triggers."""
 
     catalog: SystemCatalog
     database: int
@@ -51,8 +59,9 @@ class Entry(NamedTuple):
     kind: str = ""  # relkind; of a database "open", "unused", or "closed" to the monitoring role
     schema: int = 0
     file: int = 0
-    parent: int = 0  # of a partition or a chunk; the first one of an inheritance child
+    parent: int = 0  # of a partition or a chunk; the first one of an inheritance child; the table of a part
     size: int = 0  # the estimated rows of a small table, rounded up; 0: unknown, or large
+    columns: Sequence[str | None] = ()  # the name for each of `versions`; None: the column is dropped
 
 
 @dataclass(slots=True)
@@ -100,10 +109,19 @@ def parse(lines: Iterable[str]) -> list[NameList]:
 
 def _parse_entry(words: Sequence[str]) -> Entry:
     catalog, (database, oid, file), rest = _CATALOGS[words[0]], map(int, words[1:4]), words[4:]
-    if catalog is SystemCatalog.ATTRIBUTE:
+    if words[0] == "columns":
         return Entry(catalog, database, oid, file, [*zip(rest[::2], map(int, rest[1::2]), strict=True)])
-    name, kind = bytes.fromhex(rest[2]).decode(errors="replace"), "".join(rest[3:4])
-    return Entry(catalog, database, oid, file, [(rest[0], int(rest[1]))], name, kind, *map(int, rest[4:]))
+    if catalog is SystemCatalog.ATTRIBUTE:
+        columns = [None if each == "-" else _decode(each) for each in rest[2::3]]
+        versions = [(ctid, int(xmin)) for ctid, xmin, _ in zip(rest[::3], rest[1::3], columns, strict=True)]
+        return Entry(catalog, database, oid, file, versions, columns=columns)
+    schema, own_file, parent, size = map(int, [*rest[4:], "0", "0", "0", "0"][:4])
+    name, kind = _decode(rest[2]), "".join(rest[3:4])
+    return Entry(catalog, database, oid, file, [(rest[0], int(rest[1]))], name, kind, schema, own_file, parent, size)
+
+
+def _decode(name: str) -> str:
+    return bytes.fromhex(name).decode(errors="replace")
 
 
 def merged(lists: Iterable[NameList]) -> list[Entry]:

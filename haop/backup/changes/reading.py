@@ -7,9 +7,9 @@ from datetime import datetime
 from itertools import count
 from typing import IO
 
-from haop.backup.changes.effects import Effects, Interpreter, Record
+from haop.backup.changes.effects import Effects, Interpreter
 from haop.backup.changes.names import SHARED, Key, NameList, SystemCatalog
-from haop.backup.changes.system_catalogs import DatabaseCatalogs
+from haop.backup.changes.system_catalogs import DatabaseCatalogs, Record
 from haop.backup.choice import WalRun
 from haop.backup.service import BackupService
 from haop.errors import HaopError
@@ -23,7 +23,7 @@ class _PeriodRead(Exception):
 class Reading:
     """One pass over consecutive WAL, which collects its transactions and the history of the system catalogs."""
 
-    def __init__(self, wal: WalRun, lists: Sequence[NameList], rows: IO[bytes], until: datetime | None) -> None:
+    def __init__(self, wal: WalRun, lists: Sequence[NameList], rows: IO[bytes], until: datetime | Lsn | None) -> None:
         """Prepare the pass; `rows` is an empty file for the script's row counts, which grow with the WAL."""
         self.wal, self.rows = wal, rows
         self.catalogs: dict[int, DatabaseCatalogs] = defaultdict(DatabaseCatalogs)
@@ -99,7 +99,10 @@ class Reading:
 
         That list may still name the period's tables.
         """
-        if not (self._until and self.last_commit and self.last_commit > self._until):
+        if isinstance(self._until, Lsn):
+            if self.end <= self._until:
+                return
+        elif not (self._until and self.last_commit and self.last_commit > self._until):
             return
         self._past_until = self._past_until or self.end.position
         last = self._last_list

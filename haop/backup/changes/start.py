@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from haop.backup.changes import names
+from haop.backup.changes import frameworks, names
 from haop.backup.changes.model import FEW_ROWS, Query
 from haop.backup.changes.names import SHARED, NameList, SystemCatalog
 from haop.backup.changes.system_catalogs import precedes
@@ -70,8 +70,13 @@ def awk_settings(query: Query, lists: Sequence[NameList]) -> Iterator[str]:
         for each in relations
         if each.oid in catalogs
     }
+    if query.commits:
+        yield "least 0"
+        return
     if not query.tables:
         yield f"least {FEW_ROWS}"
+        records = (each for each in relations if each.kind == "r" and frameworks.is_bookkeeping(each.name))
+        yield from {f"follow {each.database}/{number}" for each in records for number in (each.oid, each.file)}
         return
     asked = {name for _, name in query.tables}
     tables = {(each.database, each.oid) for each in relations if each.name in asked}

@@ -8,8 +8,22 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from haop.backup.changes.names import FIRST_USER_OID, Entry, SystemCatalog
+
+
+class Record(NamedTuple):
+    """A line `record` of `templates/backup/changes.awk`."""
+
+    order: int
+    xid: int
+    database: int
+    action: str
+    number: int  # an OID for "lock" and "drop-database", else a filenode
+    catalog: int = 0
+    old: str = "-"
+    new: str = "-"
 
 
 @dataclass(slots=True, eq=False)
@@ -20,6 +34,10 @@ class Row:
     created: int | None = None  # the commit that inserted it
     is_table: bool | None = None  # as far as the WAL shows; a temporary table is one, too
     table: "Row | None" = None  # of a column: the relation that it was deleted with
+    name: str | None = None  # of a column, from a list until its next update
+    updated: int | None = None  # of a column: the last commit that updated it
+    is_dropped: bool = False  # of a column: a list shows that its last update has dropped it
+    is_rebuilt: bool = False  # of an index: REINDEX CONCURRENTLY has put another in its place
 
     @property
     def has_no_file(self) -> bool:
@@ -48,6 +66,7 @@ class DatabaseCatalogs:
 
     def __init__(self) -> None:
         self.files: dict[int, Row] = {}  # the relation of each filenode
+        self.rewritten_at: dict[int, int] = {}  # by filenode: the commit that copied a table's rows into that file
         self.relations: dict[int, Row] = {}  # by OID, those that the WAL shows something of
         self.last_use: dict[int, int] = {}  # the last position at which a table was locked or listed
         self.listed: list[int] = []  # the positions at which a list was true
@@ -59,11 +78,17 @@ class DatabaseCatalogs:
         self._uncertain: list[tuple[int, int, Row, Collection[int] | None]] = []
         self._breaks: dict[tuple[int, int], list[int]] = defaultdict(list)
 
-    def insert(self, file: int, ctid: str, xid: int, row: Row) -> None:
-        """Record that a transaction has written a version of a catalog row at a ctid."""
-        self._versions[file, ctid] = _Version(row, xid)
+    def track(self, record: Record, position: int) -> Row:
+        """Record an insert, update or delete of the commit at a position, and return its catalog row."""
+        if record.action == "insert":
+            row = Row(created=position)
+        else:
+            row = self._delete(record.number, record.old, record.xid)
+        if record.action != "delete":
+            self._versions[record.number, record.new] = _Version(row, record.xid)
+        return row
 
-    def delete(self, file: int, ctid: str, xid: int) -> Row:
+    def _delete(self, file: int, ctid: str, xid: int) -> Row:
         """Record that a transaction has deleted or updated the row version at a ctid, and return its row."""
         version = self._versions.get((file, ctid))
         if version is None or version.xmax is not None:
@@ -90,6 +115,9 @@ class DatabaseCatalogs:
         """
         versions = [self._identify(entry, ctid, xmin) for ctid, xmin in entry.versions]
         if entry.catalog is SystemCatalog.ATTRIBUTE:
+            for version, name in zip(versions, entry.columns, strict=False):
+                if version and version.xmax is None:
+                    version.row.name, version.row.is_dropped = name, name is None
             return
         if entry.catalog is SystemCatalog.CLASS:
             self._kinds[entry.oid] = entry.kind
@@ -118,6 +146,13 @@ class DatabaseCatalogs:
         if oid in self._kinds:
             return self._kinds[oid] in {"r", "p"}
         return self.relations[oid].is_table if oid in self.relations else None
+
+    def is_view(self, oid: int) -> bool:
+        return self._kinds.get(oid) in {"v", "m"}
+
+    def created(self, oid: int) -> int | None:
+        """Return the position of the commit that created a relation; None if that was before the WAL that was read."""
+        return self.relations[oid].created if oid in self.relations else None
 
     def is_partitioned(self, oid: int) -> bool:
         return self._kinds.get(oid) == "p"

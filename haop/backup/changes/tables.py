@@ -8,11 +8,16 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
 from haop.backup.changes.effects import Effects
-from haop.backup.changes.model import Kind
+from haop.backup.changes.model import Columns, Kind
 from haop.backup.changes.names import SystemCatalog
 from haop.backup.changes.system_catalogs import DatabaseCatalogs, Row
 
 UNKNOWN = 0  # in place of an OID
+_PART_KINDS = {
+    SystemCatalog.CONSTRAINT: Kind.DROPPED_CONSTRAINT,
+    SystemCatalog.INDEX: Kind.DROPPED_INDEX,
+    SystemCatalog.TRIGGER: Kind.DROPPED_TRIGGER,
+}
 
 
 class ChangedTables:
@@ -23,7 +28,7 @@ class ChangedTables:
         self._partitions: dict[int, set[int]] = defaultdict(set)
         for entries in catalog.entries.values():
             for _, entry in entries:
-                if catalog.is_partitioned(entry.parent):
+                if entry.catalog is SystemCatalog.CLASS and catalog.is_partitioned(entry.parent):
                     self._partitions[entry.parent].add(entry.oid)
         # First all drops: only they show that a relation from before the first list was a table.
         self._dropped = {each.position: self._find_dropped(each) for each in transactions}
@@ -31,14 +36,45 @@ class ChangedTables:
 
     def outlives(self, oid: int, position: int) -> bool:
         """Return whether a table exists both before and after the commit at a WAL position."""
-        created = self._catalog.relations.get(oid, Row()).created
-        return (created or 0) < position < self._dropped_at.get(oid, position + 1)
+        return (self._catalog.created(oid) or 0) < position < self._dropped_at.get(oid, position + 1)
 
     def by_kind(self, effects: Effects) -> Iterator[tuple[Kind, Collection[int]]]:
         """Yield the OIDs of the tables that a transaction has dropped, truncated and altered, by kind of change."""
         yield Kind.DROPPED, self._dropped[effects.position]
         for kind, oids in (Kind.TRUNCATED, self._truncated(effects)), (Kind.COLUMNS_CHANGED, self._altered(effects)):
             yield kind, {oid for oid in oids if self.outlives(oid, effects.position)}
+
+    def dropped_parts(self, effects: Effects) -> Iterator[tuple[Kind, int, str | None]]:
+        """Yield the kind, the table and the name of each part that a transaction has dropped without its table.
+
+        A dropped view is its own table.
+        """
+        catalog, position = self._catalog, effects.position
+        for part in effects.parts:
+            entry = catalog.last_listed(part.catalog, part.row.oid or UNKNOWN, position)
+            # A foreign key's own table is locked before the one that it refers to.
+            table = entry.parent if entry else next(filter(catalog.is_table, effects.locked), None)
+            if table and self.outlives(table, position):
+                yield _PART_KINDS[part.catalog], table, entry.name if entry else None
+        for row in effects.deleted:
+            if row.oid and catalog.is_view(row.oid):
+                yield Kind.DROPPED_VIEW, row.oid, None
+
+    def columns(self, effects: Effects, oid: int) -> Columns:
+        """Return what a transaction did to the columns of a table that it has altered."""
+        position = effects.position
+        seen = {row.oid for row in effects.widened} | {column.oid for column, _ in effects.columns}
+        if oid not in seen:  # a partitioned table that no list has yet: its partitions have the same changes
+            oid = next((each for each in seen if each and oid in self._catalog.ancestry(each, position)), oid)
+        own = [(column, rewritten) for column, rewritten in effects.columns if column.oid in {oid, None}]
+        dropped = dict.fromkeys(each for each, _ in own if each.is_dropped and each.updated == position)
+        is_added = any(row.oid == oid for row in effects.widened)
+        is_altered = any(
+            not (column in dropped or column in effects.new_columns or (rewritten and rewritten.oid == oid))
+            for column, rewritten in own
+        )
+        names = tuple(map(effects.column_names.get, dropped))
+        return Columns(added=is_added, dropped=names, altered=is_altered or not (is_added or dropped))
 
     def _tables(self, rows: Iterable[Row]) -> set[int]:
         return {row.oid for row in rows if row.oid and self._catalog.is_table(row.oid)}

@@ -16,7 +16,12 @@ def is_chunk(child: TableName) -> bool:
 
 def is_compressed(table: TableName) -> bool:
     """Return whether a table holds the compressed rows of another table, with which it is altered and dropped."""
-    return table[0] == "_timescaledb_internal" and bool(_COMPRESSED.fullmatch(table[1]))
+    return is_internal(table) and bool(_COMPRESSED.fullmatch(table[1]))
+
+
+def is_internal(table: TableName) -> bool:
+    """Return whether a relation is a chunk in its default schema, or another helper of TimescaleDB."""
+    return table[0] == "_timescaledb_internal"
 
 
 def is_catalog(table: TableName) -> bool:

@@ -28,6 +28,11 @@ _VERBS = {
     Kind.COLUMNS_CHANGED: "changed the columns of",
     Kind.DELETED: "deleted",
     Kind.UPDATED: "updated",
+    Kind.INSERTED: "inserted",
+    Kind.DROPPED_CONSTRAINT: "dropped a constraint of",
+    Kind.DROPPED_INDEX: "dropped an index of",
+    Kind.DROPPED_TRIGGER: "dropped a trigger of",
+    Kind.DROPPED_VIEW: "dropped the view",
 }
 NUMBER_NOTE = (
     "a number stands for a name that haop has not recorded, as in the WAL of an earlier haop, or because the name "
@@ -242,10 +247,13 @@ def _entry(change: Change) -> str:
     commit = str(change.commit)
     lsn = change.commit.lsn if change.commit.timeline else commit
     rows = "null" if change.rows is None else change.rows
+    part = "null" if change.part is None else json.dumps(change.part)
+    columns = "null" if change.columns is None else json.dumps(change.columns._asdict())
     undone = "true" if change.undone else "false"
     return (
         f'{{"commit": "{commit}", "lsn": "{lsn}", "timeline": {change.timeline}, "time": "{change.time.isoformat()}", '
-        f'"kind": "{change.kind}", {subject}, "rows": {rows}, "undone": {undone}}}'
+        f'"kind": "{change.kind}", {subject}, "rows": {rows}, "undone": {undone}, '
+        f'"part": {part}, "columns": {columns}}}'
     )
 
 

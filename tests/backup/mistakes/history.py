@@ -7,7 +7,7 @@ from dataclasses import replace
 from haop.backup.changes import names
 from haop.model.lsn import Lsn
 from tests import support
-from tests.backup.mistakes.ledger import Effect, Entry, Moment, Table, quoted
+from tests.backup.mistakes.ledger import Effect, Entry, Moment, Part, Table, quoted
 
 ODD = ("t", "Order Items", 'a"b', "it's", "a.b", "año_日本", "back\\n", "tab\there", "two\nlines", "-$x *%s|,;=", " ")
 _IS_CONCURRENT = "relname IN ('orders', 'batch')"
@@ -18,6 +18,17 @@ _TABLES = f"""
     SELECT c.oid, nspname, relname, relkind, relpersistence = 'p',
         coalesce(pg_partition_root(c.oid)::oid, c.oid), relnamespace
     {_RELATIONS} ORDER BY c.oid"""
+# The last column says whether the object can be dropped alone.
+_PARTS = """
+    SELECT part.oid, kind, nspname, relname, c.oid, name, is_own FROM (
+        SELECT oid, 'dropped-constraint', conrelid, conname, coninhcount = 0 AND contype <> 'n' FROM pg_constraint
+        UNION ALL SELECT oid, 'dropped-trigger', tgrelid, tgname, NOT tgisinternal AND tgparentid = 0 FROM pg_trigger
+        UNION ALL SELECT oid, 'dropped-index', indrelid, relname, NOT (relispartition OR indisprimary)
+            FROM pg_index JOIN pg_class ON oid = indexrelid
+        UNION ALL SELECT oid, 'dropped-view', oid, NULL, true FROM pg_class WHERE relkind IN ('v', 'm')
+    ) AS part (oid, kind, owner, name, is_own)
+    JOIN pg_class c ON c.oid = owner JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE c.oid >= 16384 AND relpersistence <> 't' AND (relkind IN ('r', 'p') OR name IS NULL)"""
 CREATE_CHECKSUM = """
     CREATE FUNCTION public.checksum(regclass, OUT result text) LANGUAGE plpgsql AS $$ BEGIN
         EXECUTE format('SELECT (count(*), sum(hashtext(t::text)))::text FROM %s t', $1) INTO result;
@@ -37,6 +48,7 @@ class Session:
         self.link = support.connect(history.cluster, history.primary, login)
         self.link.prepare_threshold = None
         self.effects = []
+        self.rewritten_files = set()  # by the open transaction: inserts into them look like the rewrite
 
     def query(self, statement):
         return self.link.execute(statement.encode()).fetchall()
@@ -47,6 +59,31 @@ class Session:
 
     def tables(self):
         return {row[0]: Table(*row) for row in self.query(_TABLES)}
+
+    def parts(self):
+        """By OID, each with whether it can be dropped alone."""
+        return {oid: (Part(*values), is_own) for oid, *values, is_own in self.query(_PARTS)}
+
+    def dropped_parts(self, before):
+        """Without those of a dropped table, and those that a change of a column's type has created again."""
+        after, tables = self.parts(), self.tables()
+        names = {(part.kind, part.oid, part.name) for part, _ in after.values()}
+        gone = [part for oid, (part, is_own) in before.items() if is_own and oid not in after]
+        gone = [part for part in gone if (part.kind, part.oid, part.name) not in names]
+        return [part for part in gone if part.name is None or part.oid in tables]
+
+    def files(self):
+        return {file for (file,) in self.query("SELECT relfilenode FROM pg_class")}
+
+    def insert(self, statement):
+        """Run an INSERT, and note its rows."""
+        print(f"  {self.database_oid} {self.label}: {statement};")
+        counts = f"""
+            WITH new AS ({statement} RETURNING tableoid AS owner) SELECT owner, relfilenode, count(*)
+            FROM new JOIN pg_class ON oid = owner WHERE relpersistence = 'p' GROUP BY 1, 2"""
+        for oid, file, rows in self.query(counts):
+            if file not in self.rewritten_files:
+                self.effects.append(Effect("inserted", oid, rows))
 
     def state(self, condition):
         return frozenset(line for (line,) in self.query(f"{STATE} AND {condition}"))
@@ -127,16 +164,20 @@ class History:
         session = self.session(database_oid, label)
         # Only the commits of `main` are restored. Afterwards its locks would block the query.
         state = session.state(f"NOT {_IS_CONCURRENT}") if label == "main" else frozenset()
-        session.effects = []
+        session.effects, session.rewritten_files = [], set()
+        parts = session.parts() if label == "main" else {}
         session.run("BEGIN")
         yield session
+        parts = session.dropped_parts(parts) if parts else []
         tables = session.tables() if label == "main" else self._catalogues[database_oid]
         if prepared:
             session.run("PREPARE TRANSACTION 'two phases'")
         self._record_ending_names(database_oid, session.effects, tables)
+        if parts:
+            self.record_names()
         if label == "main":
             state |= self.session(database_oid, "other").state(_IS_CONCURRENT)
-        with self._entry(database_oid, session.effects, state, many):
+        with self._entry(database_oid, session.effects, state, many, parts):
             session.run("COMMIT PREPARED 'two phases'" if prepared else "COMMIT")
         self._set_catalogue(database_oid, tables)
 
@@ -189,7 +230,7 @@ class History:
             self.holders.setdefault((table.schema, table.name), {}).setdefault((database_oid, table.oid), False)
 
     @contextmanager
-    def _entry(self, database_oid, effects, state, many):
+    def _entry(self, database_oid, effects, state, many, parts=()):
         [(segment,)] = self.session().query("SELECT pg_walfile_name(pg_current_wal_lsn())")
         before = self.now()
         yield
@@ -199,6 +240,7 @@ class History:
             database_oid=database_oid,
             tables=dict(self._catalogues[database_oid]),
             effects=[*effects],
+            parts=[*parts],
             many=many,
             timeline=int(segment[:8], 16),
             before=before,

@@ -42,6 +42,17 @@ class Line(NamedTuple):
     table: str | None = None
     oid: int | None = None
     rows: int | None = None
+    part: str | None = None
+
+
+class Part(NamedTuple):
+    """A constraint, index or trigger with its table, or a view."""
+
+    kind: str  # of its drop
+    schema: str
+    table: str
+    oid: int  # of the table or view
+    name: str | None
 
 
 class Moment(NamedTuple):
@@ -58,6 +69,7 @@ class Entry:
     database_oid: int
     tables: dict[int, Table]  # before it
     effects: list[Effect]
+    parts: list[Part]  # dropped without their tables
     many: int | None  # the threshold of rows, if the table's recorded size is known
     timeline: int
     before: Moment  # the commit is between the two
@@ -65,7 +77,7 @@ class Entry:
     earlier_state: frozenset[str]
 
     def lines(self, partitions=()):
-        """With every delete and update. Rows count for the top table, except those of `partitions`."""
+        """With every change of rows. Rows count for the top table, except those of `partitions`."""
         dropped = {effect.oid for effect in self.effects if effect.kind == "dropped"}
         totals = Counter()
         for kind, oid, rows in self.effects:
@@ -80,14 +92,16 @@ class Entry:
                 totals[kind, root] += rows
             else:
                 totals[kind, oid] += rows or 0
-        return [
+        parts = [Line(self.number, each.kind, self.database, *each[1:4], part=each.name) for each in self.parts]
+        return parts + [
             Line(self.number, kind, self.database, self.tables[oid].schema, self.tables[oid].name, oid, rows or None)
             for (kind, oid), rows in totals.items()
         ]
 
     def mistakes(self):
-        has_many = any(line.rows and self._is_many(line.rows) for line in self.lines())
-        return [line for line in self.lines() if line.rows is None or has_many]
+        lines = self.lines()
+        is_listed = any(line.rows is None for line in lines)
+        return lines if is_listed or any(line.kind != "inserted" and self._is_many(line.rows) for line in lines) else []
 
     def _is_many(self, rows):
         assert self.many or not FEW_ROWS <= rows < MANY_ROWS, "the line would depend on the timing of autovacuum"

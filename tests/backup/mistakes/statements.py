@@ -36,7 +36,7 @@ def new_qualified_name(session):
 def fill(session, table, rows=ROWS):
     """Insert the missing rows of the IDs from 1 to `rows`."""
     missing = f"SELECT generate_series(1, {rows}) EXCEPT SELECT id FROM {table}"
-    session.run(f"INSERT INTO {table} (id, part, amount) SELECT n, n % 3, 0 FROM ({missing}) AS missing (n)")
+    session.insert(f"INSERT INTO {table} (id, part, amount) SELECT n, n % 3, 0 FROM ({missing}) AS missing (n)")
 
 
 def create_table(session, kind="TABLE", rows=ROWS):
@@ -85,9 +85,11 @@ def move_rows(session, table):
 
 def upsert(session, table):
     condition = _many_rows(session, table)
-    rows = f"SELECT id, part, 0 FROM {table} WHERE {condition} UNION ALL SELECT max(id) + 1, 0, 0 FROM {table}"
-    statement = f"INSERT INTO {table} (id, part, amount) {rows} ON CONFLICT (id, part) DO UPDATE SET amount = 7"
-    session.change_rows("updated", table, condition, statement)
+    insert = f"INSERT INTO {table} (id, part, amount) {{}} ON CONFLICT (id, part) DO UPDATE SET amount = 7"
+    session.change_rows(
+        "updated", table, condition, insert.format(f"SELECT id, part, 0 FROM {table} WHERE {condition}")
+    )
+    session.insert(insert.format(f"SELECT max(id) + 1, 0, 0 FROM {table}"))
 
 
 def truncate(session, table):
@@ -113,7 +115,9 @@ def replace_by_copy(session, table):
 
 
 def _alter_columns(session, table, action):
+    files = session.files()
     session.run(f"ALTER TABLE {table} {action}")
+    session.rewritten_files |= session.files() - files
     session.note("columns-changed", table)
 
 

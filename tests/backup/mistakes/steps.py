@@ -49,7 +49,7 @@ def _committed_table(history, database, relkinds="rp"):
 
 
 def _run_each(history, database, *texts):
-    """Harmless statements, each in a transaction of its own."""
+    """Statements that change no rows or columns of an earlier table, each in a transaction of its own."""
     for text in texts:
         with history.transaction(database) as session:
             session.run(text)
@@ -58,7 +58,7 @@ def _run_each(history, database, *texts):
 def ordinary_write(history, database):
     with history.transaction(database, "other") as session:
         [(oid,)] = session.query("SELECT 'orders'::regclass::oid")
-        session.run("INSERT INTO orders SELECT max(id) + 1, 0, 0 FROM orders")
+        session.insert("INSERT INTO orders SELECT max(id) + 1, 0, 0 FROM orders")
         statements.write_one_row(session, Table(oid, "public", "orders", "r", is_logged=True, root=oid))
 
 
@@ -223,6 +223,32 @@ def index(history, database):
     _run_each(history, database, f"CREATE INDEX amounts ON {table} (amount)", drop)
 
 
+def drop_parts(history, database, relkind):
+    """A rebuilt index is dropped, too, but is no mistake."""
+    table = _committed_table(history, database, relkind)
+    check, key, trigger, first, second = (quoted(history.new_name()) for _ in range(5))
+    _run_each(
+        history,
+        database,
+        f"ALTER TABLE {table} ADD CONSTRAINT {check} CHECK (id > 0)",
+        f"ALTER TABLE {table} ADD CONSTRAINT {key} FOREIGN KEY (part) REFERENCES parts",
+        f"CREATE TRIGGER {trigger} BEFORE UPDATE ON {table} FOR EACH ROW EXECUTE FUNCTION {_TRIGGER_FUNCTION}",
+        f"CREATE INDEX {first} ON {table} (amount); CREATE INDEX {second} ON {table} (part)",
+    )
+    history.record_names()
+    history.session(database).run(f"REINDEX TABLE CONCURRENTLY {table}")
+    drops = [f"ALTER TABLE {table} DROP CONSTRAINT {name}" for name in (check, key)]
+    drops += [
+        f"DROP TRIGGER {trigger} ON {table}",
+        *(f"DROP INDEX {quoted(table.schema)}.{name}" for name in (first, second)),
+    ]
+    history.rng.shuffle(drops)
+    _run_each(history, database, *drops[:3])
+    with history.transaction(database) as session:
+        session.run("; ".join(drops[3:]))
+        statements.write_one_row(session, any_table(session))
+
+
 def maintenance(history, database, command):
     """A rewrite removes a fast default from the catalogue of columns. The mistake afterwards is in the new file."""
     table = _committed_table(history, database)
@@ -288,10 +314,12 @@ def failover(history, database):
     history.primary = support.primary_of(cluster)
 
 
+_TRIGGER_FUNCTION = "suppress_redundant_updates_trigger()"
 _COMMANDS = ("VACUUM FULL {}", "VACUUM FULL", "REINDEX TABLE {}", "REINDEX TABLE CONCURRENTLY {}")
 STEPS = (
     rollback, many_savepoints, two_phases, long_transaction, threshold, attach_and_detach, drop_schema, temporary_table,
     view, materialized_view, sequence, index, vacuum_empty_table, unrecorded_name, rename_database, swap_databases,
     drop_database, truncate_locked_table, alter_new_partitioned_table,
+    *(partial(drop_parts, relkind=relkind) for relkind in "rp"),
     *(partial(maintenance, command=command) for command in _COMMANDS),
 )  # fmt: skip
