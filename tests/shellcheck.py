@@ -59,7 +59,7 @@ def stacks(folder: Path) -> Iterator[tuple[str, dict[str, str]]]:
                 name: rendering.script(name, spec)
                 for name in ("upgrade.sh", "adoption/adopt.sh", "copy.sh", "diverged.sh", "last_commit.sh")
             }
-            upgrade |= {"endpoint/client.sh": rendering.script("endpoint/client.sh", spec)}
+            upgrade |= {name: rendering.script(name, spec) for name in ("endpoint/client.sh", "restore_sequences.sh")}
             yield f"{runtime}-{major}", Cluster.of(Project(project.root, spec)).stack() | upgrade
     project = initialise(folder / "spread", InitOptions(runtime="hosts", engine="patroni")).project
     with (project.root / "haop.toml").open("a") as config:

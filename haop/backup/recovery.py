@@ -5,6 +5,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Self
 
+from haop.agent import maintenance
 from haop.backup import choice, previous_version
 from haop.backup.before import CommitReader
 from haop.backup.choice import Choice, Route, Target
@@ -61,6 +62,7 @@ class Recovery:
         # Of the data that `stage` has recovered: the databases with their owners, the largest first; their settings.
         self.databases: list[tuple[str, str]] = []
         self.settings: dict[str, str] = {}
+        self.has_sequences = False
         self._damaged: set[str] = set()
         self._archive_lag: str | None = None
         self.choice = self._choose()
@@ -267,6 +269,8 @@ class Recovery:
                 )
             elif kind == "database":
                 self.databases.append((names[0], names[1]))
+            elif kind == "sequences":
+                self.has_sequences |= names[0] != maintenance.DATABASE
             elif kind == "setting":
                 self.settings[names[0]] = names[1]
             elif kind == "disabled":

@@ -1,8 +1,9 @@
 """`haop restore`, `copy`, `rebuild` and `up --from-backup`: their steps in order, with the questions between them."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
-from haop.backup import from_backup, restore
+from haop.backup import from_backup, restore, sequences
 from haop.backup.recovery import Recovery
 from haop.backup.store import outdated_files
 from haop.cluster import Cluster
@@ -13,6 +14,28 @@ from haop.operations.status import Assessment
 from haop.project import differences, locks
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.tolerance import tolerated
+
+
+def with_sequences(cluster: Cluster, plan: restore.Plan, operator: Operator, *, keep: bool | None) -> restore.Plan:
+    """Return the plan with the choice whether the sequences keep their highest values; warn if they go back.
+
+    Without a choice in `keep`, a person at a terminal is asked; a script gets the sequences of the target.
+    """
+    if keep is False:
+        return plan
+    found = sequences.survey(cluster)
+    if found.problem:
+        operator.warn(
+            f"the present sequences cannot be read ({found.problem}): {sequences.REISSUED}", sequences.SKIP_AHEAD
+        )
+    if not found.databases:
+        return plan
+    if keep is None and operator.can_answer and not operator.assumes_yes:
+        operator.announce(f"If the sequences go back too, {sequences.REISSUED}.")
+        keep = operator.agrees("Keep each sequence at its highest value?")
+    elif keep is None:
+        operator.warn(f"the sequences go back too: {sequences.REISSUED}", "to prevent that, add --keep-sequences")
+    return replace(plan, keeps_sequences=bool(keep))
 
 
 def restore_cluster(cluster: Cluster, plan: restore.Plan, operator: Operator) -> tuple[Assessment, str | None]:
@@ -52,6 +75,8 @@ def up_from_backup(
         with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
             outdated_files.warn(cluster.project, origin.configuration(), operator)
     report(recovery)
+    if recovery.has_sequences:
+        operator.warn(f"the lost data's sequences cannot be read: {sequences.REISSUED}", sequences.SKIP_AHEAD)
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)
     if problem := origin.fetch_rest():
         operator.warn(problem, "they are still there: haop backup list --offsite")

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from haop.backup import repository
+from haop.backup import repository, sequences
 from haop.backup.choice import Target, find_route
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
@@ -40,6 +40,7 @@ class Plan:
     recovery: Recovery
     node: str  # the primary with the restored data
     follower: str | None = None  # on another machine
+    keeps_sequences: bool = False
 
     def __str__(self) -> str:
         choice, container = self.recovery.choice, self.recovery.service.cluster.project.spec.container
@@ -51,6 +52,7 @@ class Plan:
         return (
             f"restore {choice.summary}, from backup {choice.backup.id}, {where}; "
             "what was written since then is no longer in the database"
+            + ("; the sequences keep their highest values" if self.keeps_sequences else "")
         ) + (f"; the follower {self.follower} keeps its newer data until you rebuild it" if self.follower else "")
 
 
@@ -149,13 +151,16 @@ class ClusterRestore:
                     raise Refused(f"{problem}; nothing was changed", hint=hint)
                 lost = require_hosts(cluster, despite_lost=True)
                 prepare_replacement(cluster)
-                watch.enter_context(_Outage(cluster, progress, highest).ended_on_error())
                 stopped = "all nodes; their" if len(observed.nodes) > 1 else f"{node}; its"
-                with progress.step(f"stop {stopped} data are kept until the new ones are complete"):
-                    self._replacing_since = SYSTEM_CLOCK.now()
-                    replacement.begin(cluster.project, "restore", are_older=True)
-                    self._old = restorable(cluster).activate_restored_data(node, primary)
-                    self._placed = True
+                with ExitStack() as until_stopped:
+                    if self._plan.keeps_sequences:
+                        recovery.warnings += until_stopped.enter_context(sequences.kept(cluster, node, progress))
+                    watch.enter_context(_Outage(cluster, progress, highest).ended_on_error())
+                    with progress.step(f"stop {stopped} data are kept until the new ones are complete"):
+                        self._replacing_since = SYSTEM_CLOCK.now()
+                        replacement.begin(cluster.project, "restore", are_older=True)
+                        self._old = restorable(cluster).activate_restored_data(node, primary)
+                        self._placed = True
                 # The history file has the time at which the recovery ended, but the old data were in use until now.
                 # The disk may be full.
                 with tolerated("the backups have no record of the time that this restore undoes"):

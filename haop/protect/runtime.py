@@ -16,7 +16,7 @@ from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
 from haop.model.container_health import NO_CONTAINER
 from haop.model.finding import Gap
-from haop.model.service import DiskFacts, Endpoint, Service, ServiceState, State
+from haop.model.service import DiskFacts, Endpoint, Job, Service, ServiceState, State
 from haop.project import Project, Secrets
 from haop.protect import client
 from haop.protect.records import ORIGIN, Verdict
@@ -187,6 +187,21 @@ class ContainerRuntime(ComposeRuntime):
         finally:
             if not is_staged:
                 helpers.remove_volume(self.stack.containers, self.staging_volume)
+
+    def run_job(self, node: str, job: Job, report: Callable[[str], None]) -> Generator[bytes, None, None]:
+        """Run a job on the restored data in haop's volume; the container's own data are not mounted."""
+        return helpers.run_isolated(
+            self.stack.containers,
+            self._fitting_image() or node_image(self._spec),
+            ("sh", "-c", job.script, job.name, *job.arguments),
+            report,
+            environment={**job.environment, "PGDATA": "/other/data"},
+            folders={},
+            volumes_from=None,
+            capabilities=("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID"),
+            purpose=job.name,
+            writable={self.staging_volume: "/other"},
+        )
 
     def kept_volumes(self) -> list[str]:
         """Return the volumes with the data that restores have replaced. Only the user removes them."""

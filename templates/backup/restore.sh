@@ -347,6 +347,7 @@ separate() {
 # Names are printed as an x and their bytes in hexadecimal: a name can contain any character.
 #
 #   unopened NAME           a database that cannot be opened: it was being dropped, or its files are missing
+#   sequences NAME          a database with sequences, which may issue numbers again
 #   prepared NAME DATABASE  a prepared transaction that is still open
 list_problems() {
     maintain_copy -F ' ' <<'SQL' >"$private/databases"
@@ -354,7 +355,11 @@ SELECT 'x' || encode(textsend(datname::text), 'hex'), regexp_replace(encode(text
     FROM pg_database WHERE datallowconn OR datconnlimit = -2
 SQL
     while read -r name address; do
-        if ! psql_in_copy -d "postgresql:///$address" -c 'SELECT count(*) FROM pg_class' </dev/null >/dev/null 2>&1; then echo "unopened $name"; fi
+        if ! count=$(psql_in_copy -d "postgresql:///$address" -c "SELECT count(*) FROM pg_class WHERE relkind = 'S'" </dev/null 2>/dev/null); then
+            echo "unopened $name"
+        elif [ "$count" != 0 ]; then
+            echo "sequences $name"
+        fi
     done <"$private/databases"
     maintain_copy -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
 }

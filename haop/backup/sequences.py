@@ -1,0 +1,126 @@
+"""Keeps the sequences at their highest values through a restore of the whole cluster, so that no id is issued twice.
+
+The values are read last, under locks that stay until the former primary stops, and are set before any server starts on
+the restored data.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
+
+from haop.agent import maintenance
+from haop.cluster import Cluster
+from haop.errors import HaopError, NoPrimary
+from haop.model.service import Endpoint, Job
+from haop.model.text import one_line
+from haop.postgres.connection import BoundedConnection, connected, query
+from haop.project import rendering
+from haop.system.progress import Progress
+
+REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"
+_ADVANCE = (
+    "SELECT setval(format('%I.%I', schemaname, sequencename), least(max_value, last_value + 100000)) "
+    "FROM pg_sequences WHERE increment_by > 0"
+)
+SKIP_AHEAD = f'before the application writes, skip ahead in each database: haop psql --superuser -c "{_ADVANCE}"'
+
+_ANSWER_SECONDS = 120.0
+_PER_ARGUMENT = 2_000  # Linux allows 128 KiB for an argument
+_NAMES_SHOWN = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The databases of the present data that have sequences; or why they cannot be read."""
+
+    databases: Sequence[str] = ()
+    problem: str | None = None
+
+
+def survey(cluster: Cluster) -> Survey:
+    """Find out whether the present data have sequences that a restore could keep."""
+    try:
+        return Survey(_databases(cluster, _primary(cluster)))
+    except HaopError as error:
+        return Survey(problem=error.message)
+
+
+@contextmanager
+def kept(cluster: Cluster, node: str, progress: Progress) -> Iterator[list[str]]:
+    """Advance the sequences of the restored data beside `node` to those of the primary, and yield the warnings.
+
+    The primary issues no number until the block ends, so the block must stop it.
+
+    Raises:
+        HaopError: the sequences could not be read or set; the cluster goes on as before.
+    """
+    with ExitStack() as sessions:
+        try:
+            with progress.step("keep the sequences at their highest values") as say:
+                endpoint = _primary(cluster)
+                former = {name: _hold(cluster, endpoint, name, sessions) for name in _databases(cluster, endpoint)}
+                say("inserts wait from here on")
+                with closing(cluster.runtime.run_job(node, _job(cluster, former), lambda _: None)) as output:
+                    lines = b"".join(output).decode().splitlines()
+        except HaopError as error:
+            hint = "remove the cause and repeat the command, or repeat it with --no-keep-sequences"
+            raise HaopError(f"cannot keep the sequences, so nothing was changed: {error.message}", hint=hint) from error
+        yield _warnings(lines)
+
+
+def _primary(cluster: Cluster) -> Endpoint:
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary")
+    return primary.endpoint
+
+
+def _databases(cluster: Cluster, endpoint: Endpoint) -> list[str]:
+    """Return the databases that have sequences."""
+    with _session(cluster, endpoint, cluster.accounts.admin.database) as link:
+        names = [name for (name,) in link.execute(query("unreplicated/databases")) if name != maintenance.DATABASE]
+    found = []
+    for name in names:
+        with _session(cluster, endpoint, name) as link:
+            if link.execute("SELECT FROM pg_sequence LIMIT 1").rowcount:
+                found.append(name)
+    return found
+
+
+@contextmanager
+def _session(cluster: Cluster, endpoint: Endpoint, database: str) -> Iterator[BoundedConnection]:
+    login = replace(cluster.accounts.admin, database=database)
+    with connected(endpoint, login, answer_seconds=_ANSWER_SECONDS) as link, closing(link):  # its server may be gone
+        yield link
+
+
+def _hold(cluster: Cluster, endpoint: Endpoint, database: str, sessions: ExitStack) -> list[str]:
+    """Lock the sequences of a database until `sessions` closes, and return them as `keep_sequences.sql` reads them."""
+    with ExitStack() as stack:
+        link = stack.enter_context(_session(cluster, endpoint, database))
+        link.execute("BEGIN")
+        link.execute(query("backup/hold_sequences"))
+        rows = link.execute(query("backup/sequences")).fetchall()
+        sessions.enter_context(stack.pop_all())
+    return [f"{oid}:{name}:{'' if last is None else last}" for oid, name, last in rows]
+
+
+def _job(cluster: Cluster, former: Mapping[str, Sequence[str]]) -> Job:
+    arguments = [query("backup/keep_sequences").format(sequences=query("backup/sequences").rstrip())]
+    for database, found in former.items():
+        arguments.append(f"x{database.encode().hex()}")
+        arguments += (" ".join(found[at : at + _PER_ARGUMENT]) for at in range(0, len(found), _PER_ARGUMENT))
+    script = rendering.script("restore_sequences.sh", cluster.project.spec)
+    return Job(name="sequences", script=script, arguments=tuple(arguments), environment={})
+
+
+def _warnings(lines: Sequence[str]) -> list[str]:
+    unknown, database = [], ""
+    for kind, *words in map(str.split, lines):
+        if kind == "database":
+            database = bytes.fromhex(words[0]).decode(errors="replace")
+        elif kind == "unknown":
+            unknown.append(f"{database}.{bytes.fromhex(words[0]).decode(errors='replace')}")
+    if not unknown:
+        return []
+    names = ", ".join(unknown[:_NAMES_SHOWN]) + (f" and {rest} more" if (rest := len(unknown[_NAMES_SHOWN:])) else "")
+    return [one_line(f"these sequences were dropped after the target, and go on from their values of then: {names}")]
