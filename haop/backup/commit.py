@@ -1,4 +1,4 @@
-"""The position of a commit, as `haop backup changes` prints it and `--before` takes it. Pure."""
+"""The position of a commit, as `haop backup changes` prints it and `--before` and `--undo` take it. Pure."""
 
 import re
 from dataclasses import dataclass
@@ -32,6 +32,27 @@ class Commit:
 
     def __str__(self) -> str:
         return f"{self.lsn}@{self.timeline}" if self.timeline else str(self.lsn)
+
+
+@dataclass(frozen=True, slots=True)
+class CommitRange:
+    """The commits from `first` to `last`, both included, as `--undo` takes them."""
+
+    first: Commit
+    last: Commit
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read `COMMIT` or `FIRST..LAST`. Raises `ValueError` for any other text.
+
+        >>> print(CommitRange.parse("0/7a3f120..0/7B90D48@2"), CommitRange.parse("0/7A3F120..0/7A3F120"))
+        0/7A3F120..0/7B90D48@2 0/7A3F120
+        """
+        first, dots, last = text.partition("..")
+        return cls(Commit.parse(first), Commit.parse(last if dots else first))
+
+    def __str__(self) -> str:
+        return str(self.first) if self.first == self.last else f"{self.first}..{self.last}"
 
 
 class Histories:

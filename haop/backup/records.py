@@ -16,7 +16,7 @@ FETCHED_BACKUPS = Entry(
 )
 TABLE_RESTORES = Entry(
     "restores",
-    about="The SQL files that move restored tables back.",
+    about="The SQL files that move restored tables back, or that undo changes of rows.",
     kind=Kind.TREE,
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,

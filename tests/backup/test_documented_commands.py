@@ -25,6 +25,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ("backups.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
 COMMIT, SQL_FILE = "0/7A3F120", ".haop/restores/restored_20260131_141500.sql"
+ROWS_COMMIT, CONFLICTS = "0/7B90D48", "TABLE restored_20260131_141500.customers_conflicts"
 # These need a bucket or an upgrade. Each has its test in this folder.
 ELSEWHERE = {
     "haop protect db --backup /mnt/backups/shop --offsite s3://shop-backups/shop": (
@@ -151,10 +152,16 @@ def delete_a_row(operator):
     assert "deleted" not in operator.follow("backup changes --since", code=3)
     listed = operator.follow("backup changes --table", code=3)
     commit = re.search(r"(\S+) +\S+ +shop +deleted 1 row of public.orders", listed)[1]
-    printed = operator.follow("restore --table", answer=commit)
-    restored = re.search(r"(\S+) has 2 rows", printed)[1]
-    operator.sql(f"INSERT INTO orders SELECT * FROM {restored} ON CONFLICT DO NOTHING")
-    operator.sql(re.search(r"DROP SCHEMA .*", printed)[0])
+    assert "has 2 rows" in operator.follow("restore --table", answer=commit)
+
+    operator.sql("ALTER TABLE orders ADD CONSTRAINT odd CHECK (id <> 2)")
+    operator.values[ROWS_COMMIT] = commit
+    file = operator.values[SQL_FILE] = operator.follow("restore --undo").split()[-1]
+    operator.follow("psql -f", code=1)
+    operator.values[CONFLICTS] = f"TABLE {Path(file).stem}.orders_conflicts"
+    assert "it would violate odd" in operator.follow('psql -c "TABLE')
+    operator.sql("ALTER TABLE orders DROP CONSTRAINT odd")
+    operator.sql(re.search(r"DROP SCHEMA .*", operator.follow("psql -f"))[0])
     assert orders(operator.cluster) == [1, 2]
 
 

@@ -1,6 +1,10 @@
 """Each restore of a whole cluster names what the operator would not expect of the restored data."""
 
-from tests import support
+import re
+import shlex
+import sys
+
+from tests import support, terminal
 from tests.backup.support import archived, await_archived, cleaned_up, take_backup
 
 REMOTE = """CREATE FOREIGN DATA WRAPPER remote; CREATE SERVER billing FOREIGN DATA WRAPPER remote;
@@ -12,10 +16,15 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         where = ("-C", str(shop.project.root))
         support.sql(shop, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id", database="shop")
         support.sql(shop, "db1", REMOTE, database="shop")
+        support.sql(shop, "db1", "CREATE SEQUENCE public.numbers", database="shop")
         take_backup(shop)
         await_archived(shop)
         warning = "unlogged tables are empty after a restore: shop.public.baskets"
         assert warning in haop(*where, "restore", "--latest", "--dry-run").err
+
+        answers = {"Keep each sequence": "y", "To continue, type": "no"}
+        screen = terminal.run(f"{sys.executable} -m haop restore --latest", shop.project.root, answers=answers, code=2)
+        assert "the sequences keep their highest values" in " ".join(screen.split())
 
         done = haop(*where, "copy", str(folder / "staging"), f"--first-port={support.free_ports(2)}")
         with cleaned_up(folder / "staging"):
@@ -26,3 +35,8 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         done = haop(*where, "up", "--from-backup", "--yes")
         assert (done.code, warning in done.err) == (0, True), done
         assert support.sql(shop, "db1", "TABLE public.baskets", database="shop") == []
+
+        assert "will be issued again" in done.err
+        support.sql(shop, "db1", "SELECT nextval('public.numbers')", database="shop")
+        assert haop(*where, *shlex.split(re.search("haop (psql .*)", done.err)[1])).code == 0
+        assert support.sql(shop, "db1", "SELECT nextval('public.numbers')", database="shop") == [(100002,)]

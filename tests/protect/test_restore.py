@@ -32,14 +32,17 @@ def copy_files(source, target):
 def test_restore_keeps_old_data_configuration_and_passwords(shop):
     orders = shop.write()
     shop.haop("restore-point", "before")
+    shop.sql("SELECT setval('orders_id_seq', 90000)")
     shop.sql("DELETE FROM orders WHERE id > 7", "ALTER SYSTEM SET work_mem = '9MB'", "ALTER ROLE shop PASSWORD 'new'")
     kept = "SELECT rolpassword, pg_postmaster_start_time() FROM pg_authid WHERE rolname = 'shop'"
     before = shop.sql(kept)
     shop.haop("restore", "--to-name", "before", code=2)  # nobody has answered the question
     assert shop.sql(kept) == before
 
-    volume = re.search(r"docker volume rm (\S+)", shop.haop("restore", "--to-name", "before", "--yes"))[1]
+    printed = shop.haop("restore", "--to-name", "before", "--keep-sequences", "--yes")
+    volume = re.search(r"docker volume rm (\S+)", printed)[1]
 
+    assert shop.sql("SELECT nextval('orders_id_seq')") == "90001"
     assert (shop.orders(), shop.sql("SHOW work_mem")) == (orders, "9MB")
     assert shop.sql(kept).split("|")[0] == before.split("|")[0]
     assert shop.sql("SELECT to_regrole('postgres')") == ""

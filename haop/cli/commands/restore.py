@@ -51,6 +51,9 @@ UsernameOption = Annotated[
 ]
 
 
+_UNDO = "Take back the changes of rows of this commit, or of FIRST..LAST, and keep later work."
+_OTHERS = "With --undo FIRST..LAST: also undo the other commits to those tables in that range."
+_SEQUENCES = "For the whole cluster: keep each sequence at its highest value; default: ask, and no with --yes."
 _PATH = "Only this file or folder of the application, beside the present one; in a volume: VOLUME/PATH."
 _FROM = "After a lost machine: the offsite store (s3:// or sftp://), or its recovery file."
 _PRODUCTION = "With or after --from: this machine replaces production, and is no rehearsal."
@@ -68,6 +71,8 @@ def register(app: typer.Typer) -> None:
 
 def restore(
     ctx: typer.Context,
+    undo: Annotated[str | None, typer.Option("--undo", metavar="COMMIT", help=_UNDO)] = None,
+    with_other_commits: Annotated[bool, typer.Option("--with-other-commits", help=_OTHERS)] = False,
     before: BeforeOption = None,
     to_time: TimeOption = None,
     to_name: NameOption = None,
@@ -86,19 +91,26 @@ def restore(
     store_as_of: StoreTimeOption = None,
     image: Annotated[str | None, typer.Option(help="With --from: another image for the database.")] = None,
     postgres: Annotated[int | None, typer.Option(help="With --from: the major version, if haop asks for it.")] = None,
+    keep_sequences: Annotated[
+        bool | None, typer.Option("--keep-sequences/--no-keep-sequences", help=_SEQUENCES, show_default=False)
+    ] = None,
     accept_loss: AcceptLossOption = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
 ) -> None:
-    """Restore a table, a file, or the whole cluster, as it was at a point in time.
+    """Undo a mistake, or restore a table, a file or the whole cluster as it was at a point in time.
 
-    With --table or --schema, current data do not change: the tables appear in a new schema to copy from.
+    --undo takes back deletes, updates, inserts and truncations. It compares the tables before and after the commits,
+    and prints the command that makes the changes in one transaction. With --table, it leaves other tables as they are.
+
+    With a target and --table or --schema, current data do not change: the tables appear in a new schema to copy from.
     Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
     the primary are kept beside the new ones until you delete them; the applications connect as before.
-    The application's files stay as they are; --path brings one back.
+    The application's files stay as they are; --path brings one back. haop offers to keep the sequences, so that no id
+    is issued twice; in a script, give --keep-sequences.
 
-    To find the commit for --before: haop backup changes. In a terminal and without --yes, --table needs no target:
-    haop shows the table's last changes, and asks which one was the mistake.
+    To find the commit for --undo or --before: haop backup changes. In a terminal and without --yes, --table needs no
+    target: haop shows the table's last changes, and asks which one was the mistake.
 
     After a lost machine, run --from in your application's folder, or in an empty one. haop writes its project again,
     and starts the database; by default in its latest state. The store's key and OFFSITE_PASSWORD come from the
@@ -116,18 +128,25 @@ def restore(
 
     \b
     Examples:
+      haop restore --undo 0/7B90D48
+      haop restore --undo 0/7B90D48..0/7B93A10 --with-other-commits
       haop restore --table public.orders
       haop restore --table public.orders --before 0/7A3F120
       haop restore --table public.orders --to-time "2026-01-31 12:00"
       haop restore --table pages --database wiki --latest
       haop restore --to-name before-migration-42 --dry-run
       haop restore --latest
+      haop restore --before 0/7A3F120 --keep-sequences --yes
       haop restore --path ./uploads/logo.png --to-time "2026-01-31 12:00"
       haop restore --from s3://backups/shop
       haop restore --from shop-recovery.env --production --yes
     """
     has_target = latest or {to_time, to_name, to_lsn, before} != {None}
     partial = bool(table or schema) or database is not None or username is not None
+    restore_options.require_fitting(ctx.params)
+    if undo is not None:
+        _undo(ctx, undo, table or [], database, with_others=with_other_commits, dry_run=dry_run, yes=yes)
+        return
     if path is not None and (partial or production or accept_loss or source is not None):
         raise Refused("--path takes only a target, such as --latest", hint="leave out the other options")
     if source is not None:
@@ -146,16 +165,6 @@ def restore(
         )
         from_store(ctx, source, request, options, dry_run=dry_run, yes=yes)
         return
-    of_from = {
-        "--backup": backup,
-        "--no-files": no_files or None,
-        "--line": line,
-        "--store-as-of": store_as_of,
-        "--image": image,
-        "--postgres": postgres,
-    }
-    if given := [option for option, value in of_from.items() if value is not None]:
-        raise Refused(f"{given[0]} is an option of --from", hint="leave it out, or add --from")
     if production:
         from haop.cli.commands.restore_from import confirm_production
 
@@ -174,7 +183,7 @@ def restore(
         target = parse_target(to_time, to_name, to_lsn, before, latest=latest, listing=listing)
     cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
     if target and not partial:
-        _restore_cluster(cluster, target, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
+        _restore_cluster(cluster, target, keep_sequences, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
         return
     from haop.backup.tables.selection import parse_selection
     from haop.cli.commit_choice import choose
@@ -263,7 +272,9 @@ def _listing_command(tables: Sequence[str], database: str | None) -> str:
     return shlex.join(words)
 
 
-def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool, dry_run: bool, yes: bool) -> None:
+def _restore_cluster(
+    cluster: "Cluster", target: "Target", keep_sequences: bool | None, *, accept_loss: bool, dry_run: bool, yes: bool
+) -> None:
     from haop.backup import request, restore
     from haop.cli.output import restore as results
     from haop.unreplicated import unlogged
@@ -271,6 +282,7 @@ def _restore_cluster(cluster: "Cluster", target: "Target", *, accept_loss: bool,
     plan = restore.plan(cluster, target, Terminal(), accept_loss=accept_loss)
     shown = _warn(plan.recovery.remarks)
     _warn([finding.message for finding in unlogged.warnings(cluster, "after a restore")])
+    plan = request.with_sequences(cluster, plan, Terminal(yes or dry_run), keep=keep_sequences)
     if dry_run:
         show(f"plan: {plan}")
         return
@@ -306,6 +318,42 @@ def _restore_tables(
     show(results.tables(cluster.project.spec, selection, restored))
     show(results.recovered(recovery, shown=shown))
     show(results.next_step(cluster.project, selection, restored))
+
+
+def _undo(
+    ctx: typer.Context,
+    commits: str,
+    tables: Sequence[str],
+    database: str | None,
+    *,
+    with_others: bool,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    from haop.backup.identifiers import parse_table_name
+    from haop.backup.undo import restore as undo
+    from haop.backup.undo.scope import Request
+    from haop.cli.output import undo as results
+
+    names = [*map(parse_table_name, tables)]
+    request = Request(commits=restore_options.parse_commits(commits), tables=names, database=database)
+    cluster, terminal = open_cluster(ctx), Terminal()
+    plan = undo.plan(cluster, request, terminal)
+    if plan.scope.other_commits:
+        others = results.other_commits(plan.scope)
+        if not (with_others or dry_run) and (yes or not terminal.can_answer):
+            hint = "undo the commits of the mistake one by one, the last first; or add --with-other-commits"
+            raise Refused(others, hint=hint)
+        terminal.warn(others)
+    shown = _warn(plan.remarks)
+    if dry_run:
+        show(results.dry_run(plan))
+        return
+    if plan.scope.other_commits and not with_others:
+        terminal.confirm("Undo the other commits too?")
+    prepared = undo.execute(cluster, plan, terminal)
+    _warn([remark for remark in plan.remarks if remark not in shown])
+    show(results.prepared(cluster.project, plan.scope, prepared))
 
 
 def _warn(remarks: Sequence[str]) -> Sequence[str]:

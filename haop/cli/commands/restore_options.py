@@ -10,10 +10,11 @@ from haop.cli.dialogue import Terminal, prompt
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from datetime import datetime
 
     from haop.backup.choice import Target
+    from haop.backup.commit import CommitRange
     from haop.backup.from_backup import Request
     from haop.backup.repository import Lineage
 
@@ -23,6 +24,9 @@ _BEFORE_HELP = "Everything before this commit of haop backup changes, as 0/7A3F1
 _ACCEPT_LOSS_HELP = "If WAL is damaged or missing, restore what comes before it."
 _LINE_HELP = "If several clusters have written to the backups: which one to restore."
 _STORE_TIME_HELP = "Read the offsite store as it was at this time, before objects were overwritten. Needs versions."
+_NOT_WHOLE = {"undo", "table", "schema", "database", "username", "path", "source", "production"}
+_OF_UNDO = {"undo", "with_other_commits", "table", "database", "dry_run", "yes"}
+_OF_FROM = ("backup", "no_files", "line", "store_as_of", "image", "postgres")
 TimeOption = Annotated[str | None, typer.Option("--to-time", metavar="TIME", help=_TIME_HELP)]
 NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]
 LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
@@ -30,6 +34,20 @@ BeforeOption = Annotated[str | None, typer.Option("--before", metavar="COMMIT", 
 AcceptLossOption = Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS_HELP)]
 LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_LINE_HELP)]
 StoreTimeOption = Annotated[str | None, typer.Option("--store-as-of", metavar="TIME", help=_STORE_TIME_HELP)]
+
+
+def require_fitting(parameters: "Mapping[str, object]") -> None:
+    """Refuse options of `haop restore`, by the names of their parameters, that belong to another kind of restore."""
+    given = [name for name, value in parameters.items() if value is not False and value not in (None, (), [])]
+    if parameters["keep_sequences"] is not None and {*given} & _NOT_WHOLE:
+        hint = "leave it out: only a restore of the whole cluster, while it runs, can read its sequences"
+        raise Refused("--keep-sequences is no option of this restore", hint=hint)
+    if "undo" in given and {*given} - _OF_UNDO:
+        hint = "beside it, give only --table, --database, --with-other-commits or --dry-run"
+        raise Refused("--undo needs no target, and takes no option of another restore", hint=hint)
+    for main, option, names in (("undo", "--undo", ("with_other_commits",)), ("source", "--from", _OF_FROM)):
+        if main not in given and (stray := [name.replace("_", "-") for name in names if name in given]):
+            raise Refused(f"--{stray[0]} is an option of {option}", hint=f"leave it out, or add {option}")
 
 
 def parse_target(
@@ -68,6 +86,17 @@ def parse_target(
         hint = "--before takes a commit of haop backup changes, as 0/7A3F120 or 0/7A3F120@2; for a time, use --to-time"
         raise Refused(f"cannot read {before!r}", hint=hint) from error
     return Target(values.moment("--to-time", time) if time else None, position, name, commit)
+
+
+def parse_commits(text: str) -> "CommitRange":
+    """Return the commits that --undo names. Raises `Refused` if the text cannot be read."""
+    from haop.backup.commit import CommitRange
+
+    try:
+        return CommitRange.parse(text)
+    except ValueError as error:
+        hint = "--undo takes commits of haop backup changes, as 0/7A3F120 or 0/7A3F120..0/7B90D48"
+        raise Refused(f"cannot read {text!r}", hint=hint) from error
 
 
 def parse_store_time(text: str | None) -> "datetime | None":

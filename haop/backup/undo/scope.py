@@ -1,0 +1,179 @@
+"""Chooses the tables of an undo from the commits of its range, and counts the commits that are no mistakes. Pure."""
+
+import shlex
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from haop.backup.changes.model import Change, Kind, TableName, Transaction
+from haop.backup.commit import CommitRange
+from haop.backup.identifiers import format_table_name
+from haop.errors import Refused
+
+_OF_TABLES = {
+    Kind.DROPPED: "dropped",
+    Kind.DROPPED_CHUNKS: "dropped chunks of",
+    Kind.COLUMNS_CHANGED: "changed the columns of",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """The options of `haop restore --undo`."""
+
+    commits: CommitRange
+    tables: Sequence[TableName] = ()  # none: all that the commits changed
+    database: str | None = None  # None: that of the commits
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """The tables that an undo compares. Partitions and children count for their topmost parent."""
+
+    commits: CommitRange
+    database: str
+    is_default_database: bool
+    tables: Mapping[int, str]  # by OID, with the names that they had then
+    renewed: Collection[int]  # a key that is there before and after belongs to two different rows
+    emptied_others: Mapping[int, str]  # the tables that lost rows, and that --table leaves out
+    other_commits: int  # that changed these tables
+    remarks: Sequence[str]
+
+    def table_restore(self, names: Iterable[str]) -> str:
+        """Return the command that restores these tables as they were before the commits."""
+        return self._command(names, "--before", str(self.commits.first))
+
+    def undo_of(self, names: Iterable[str]) -> str:
+        """Return the command that undoes the commits only in these tables."""
+        return self._command(names, "--undo", str(self.commits))
+
+    def _command(self, names: Iterable[str], *target: str) -> str:
+        database = [] if self.is_default_database else ["--database", self.database]
+        tables = [word for name in sorted(names) for word in ("--table", name)]
+        return shlex.join(["haop", "restore", *target, *tables, *database])
+
+
+class _Effect(NamedTuple):
+    oid: int | None
+    kind: Kind
+
+
+def choose(request: Request, transactions: Iterable[Transaction], default_database: str) -> Scope:
+    """Return the scope of an undo, from all commits of its range.
+
+    The mistake is the first commit, the last one, and those that `haop backup changes` lists. Another commit is undone
+    in the mistake's tables; if it deleted rows there, in all of its tables, because a delete cascades.
+
+    Raises:
+        Refused: the commits changed no rows, or also the tables themselves.
+    """
+    database, names, own, others = _read(request, transactions)
+    rows = {effect.oid for effect in own if effect.kind.is_of_rows}
+    if request.tables:
+        rows = _requested(request, names, {effect.oid for effects in (own, *others) for effect in effects})
+    else:
+        while cascades := _cascades(others, rows) - rows:
+            rows |= cascades
+    others = Counter({effects: count for effects, count in others.items() if rows & {each.oid for each in effects}})
+    kinds: dict[int | None, set[Kind]] = defaultdict(set)
+    for effect in own.union(*others):
+        kinds[effect.oid].add(effect.kind)
+    emptied = {oid for oid, found in kinds.items() if found & {Kind.DELETED, Kind.TRUNCATED, Kind.DROPPED}}
+    scope = Scope(
+        commits=request.commits,
+        database=database,
+        is_default_database=database == default_database,
+        tables={oid: names[oid] for oid in rows if oid},
+        renewed={oid for oid in rows if oid and _is_renewed(kinds[oid])},
+        emptied_others={oid: names[oid] for oid in emptied - rows if oid},
+        other_commits=others.total(),
+        remarks=[] if request.tables else _remarks(own, others, rows, names),
+    )
+    changed = {effect for effect in own.union(*others) if effect.oid in rows or (effect in own and not request.tables)}
+    _require_only_rows(scope, changed, names)
+    return scope
+
+
+def _read(
+    request: Request, transactions: Iterable[Transaction]
+) -> tuple[str, dict[int | None, str], set[_Effect], Counter[frozenset[_Effect]]]:
+    """Return the database, the names by OID, the effects of the mistake, and the other commits by their effects."""
+    first, last = request.commits.first.lsn, request.commits.last.lsn
+    database, names = request.database, dict[int | None, str]()
+    own, others = set[_Effect](), Counter[frozenset[_Effect]]()
+    for each in transactions:
+        is_end = each.commit.lsn in {first, last}
+        if is_end and any(change.kind is Kind.DROPPED_DATABASE for change in each.changes):
+            hint = f"create it again, and restore each of its schemas with --database, --schema and --before {first}"
+            raise Refused(f"{each.commit} dropped a database, and --undo takes back only changes of rows", hint=hint)
+        if not (database := database or each.database):
+            raise Refused(f"the database of {each.commit} has no recorded name", hint="was it dropped since?")
+        if each.database != database:
+            if is_end and not request.database:
+                hint = "undo the commits of one database at a time, with --database NAME"
+                raise Refused(f"{first} is a commit in {database}, but {last} in {each.database}", hint=hint)
+            continue
+        # A table that was created in the range has no earlier rows to go back to.
+        changes = [change for change in each.changes if change.created < first.position]
+        for change in changes:
+            names.setdefault(change.oid, _name(change))
+        effects = frozenset(_Effect(change.oid, change.kind) for change in changes)
+        if is_end or each.is_listed:
+            own |= effects
+        else:
+            others[effects] += 1
+    assert database  # the range has at least one commit
+    return database, names, own, others
+
+
+def _name(change: Change) -> str:
+    name = change.table or change.earlier_name
+    return format_table_name(name) if name else f"the table with the OID {change.oid or 'unknown'}"
+
+
+def _requested(request: Request, names: Mapping[int | None, str], changed: Collection[int | None]) -> set[int | None]:
+    wanted = [*map(format_table_name, request.tables)]
+    known = sorted({names[oid] for oid in changed})
+    if missing := [name for name in wanted if name not in known]:
+        hint = f"changed tables: {', '.join(known) or 'none in this database'}"
+        raise Refused(f"{request.commits} did not change {', '.join(missing)}", hint=hint)
+    return {oid for oid in changed if names[oid] in wanted}
+
+
+def _cascades(others: Iterable[frozenset[_Effect]], tables: Collection[int | None]) -> set[int | None]:
+    deleting = (each for each in others if any(kind is Kind.DELETED and oid in tables for oid, kind in each))
+    return {oid for effects in deleting for oid, kind in effects if kind.is_of_rows}
+
+
+def _is_renewed(kinds: Collection[Kind]) -> bool:
+    return Kind.TRUNCATED in kinds or (Kind.DELETED in kinds and Kind.UPDATED not in kinds)
+
+
+def _remarks(
+    own: Iterable[_Effect],
+    others: Iterable[frozenset[_Effect]],
+    tables: Collection[int | None],
+    names: Mapping[int | None, str],
+) -> list[str]:
+    remarks = []
+    if staying := sorted({names[oid] for effects in others for oid, _ in effects if oid not in tables}):
+        remarks.append(f"the other commits also changed {', '.join(staying)}; those changes stay")
+    if parts := sorted({names[oid] for oid, kind in own if not kind.is_of_rows}):
+        remarks.append(f"the undo does not bring back the views, constraints, indexes or triggers: {', '.join(parts)}")
+    return remarks
+
+
+def _require_only_rows(scope: Scope, effects: Collection[_Effect], names: Mapping[int | None, str]) -> None:
+    if any(oid is None and kind.is_of_rows for oid, kind in effects):
+        hint = "if you know the tables, give each with --table"
+        raise Refused(f"{scope.commits} changed a table that haop cannot identify", hint=hint)
+    if altered := {effect for effect in effects if effect.kind in _OF_TABLES}:
+        what = ", ".join(sorted(f"{_OF_TABLES[kind]} {names[oid]}" for oid, kind in altered))
+        hint = scope.table_restore({names[oid] for oid, _ in altered})
+        if rest := scope.tables.keys() - {oid for oid, _ in altered}:
+            hint += f"; then, for the rows of the other tables: {scope.undo_of(names[oid] for oid in rest)}"
+        raise Refused(f"{scope.commits} {what}, and --undo takes back only changes of rows", hint=hint)
+    if not scope.tables:
+        hint = "for the command that fits: haop backup changes"
+        raise Refused(f"{scope.commits} changed no rows in the database {scope.database}", hint=hint)

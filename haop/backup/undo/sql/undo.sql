@@ -1,0 +1,137 @@
+-- Written by haop restore --undo {commits}. Takes back changes of rows in one transaction.
+-- If it finds conflicts, it lists them in the schema {schema}, and changes nothing else.
+-- To undo all but the conflicts, run it with: -v skip_conflicts=on
+\set ON_ERROR_STOP on
+\set QUIET on
+\if :{{?skip_conflicts}}
+\else
+    \set skip_conflicts off
+\endif
+SET client_encoding = UTF8;
+BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
+{settings}
+SET CONSTRAINTS ALL IMMEDIATE;
+CREATE SCHEMA {scratch};
+
+-- Returns whether conflicts have stopped the undo.
+CREATE FUNCTION {scratch}.undo(may_skip boolean) RETURNS boolean LANGUAGE plpgsql AS {quote}
+DECLARE
+    zone text := current_setting('TimeZone');
+    written oid[] := ARRAY[{written}];
+    checksum text;
+    switch record;
+    switch_on text[] := ARRAY[]::text[];
+    statement text;
+    conflicts bigint := 0;
+    known bigint;
+    counts bigint[];
+    is_stopped boolean;
+BEGIN
+    PERFORM set_config('search_path', 'pg_catalog, pg_temp', true), set_config('TimeZone', 'UTC', true);
+    IF to_regnamespace('{schema}') IS NULL THEN
+        RAISE 'this database does not have the schema {schema}'
+            USING HINT = 'Run the command that haop has printed. If the schema was dropped, repeat haop restore --undo.';
+    END IF;
+    -- Reads go on. Writes wait, and so do the checks of foreign keys that refer to these tables.
+    IF to_regclass('{schema}.undone') IS NULL THEN
+        EXECUTE {lock};
+    END IF;
+    IF EXISTS (SELECT FROM pg_class WHERE relnamespace = '{schema}'::text::regnamespace AND relname = 'undone') THEN
+        RAISE NOTICE 'already undone, so nothing was changed: {commits}';
+        RETURN false;
+    END IF;
+    EXECUTE {checksum_query} INTO checksum;
+    IF checksum <> '{checksum}' THEN
+        RAISE 'a column, a key or the owner of a table has changed since this file was written, so nothing was changed'
+            USING HINT = 'Repeat haop restore --undo.';
+    END IF;
+
+    -- A foreign key's action fires the statement triggers of the referring table, even if it finds no row there.
+    -- Policies would hide rows: those of another owner's table cause an error instead.
+    FOR switch IN
+        WITH touched (oid) AS (
+            SELECT unnest(written)
+            UNION SELECT conrelid FROM pg_constraint JOIN pg_class ON pg_class.oid = conrelid AND relowner = current_user::text::regrole
+            WHERE confrelid = ANY (ARRAY[{losing_keys}]::oid[]) AND (confdeltype IN ('c', 'n', 'd') OR confupdtype IN ('c', 'n', 'd'))
+        ), enabled (relation, kind, name, state) AS (
+            SELECT tgrelid, 'TRIGGER', tgname, tgenabled FROM pg_trigger
+            WHERE NOT tgisinternal AND (tgrelid = ANY (written) OR tgtype & 1 = 0)
+            UNION ALL SELECT ev_class, 'RULE', rulename, ev_enabled FROM pg_rewrite
+        )
+        SELECT relation::regclass, format('DISABLE %s %I', kind, name) AS off,
+            format('ENABLE %s %s %I', CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name) AS back
+        FROM enabled WHERE relation IN (TABLE touched) AND state IN ('O', 'A')
+        UNION ALL
+        SELECT oid, 'NO FORCE ROW LEVEL SECURITY', 'FORCE ROW LEVEL SECURITY' FROM pg_class
+        WHERE oid = ANY (written || ARRAY[{neighbours}]::oid[]) AND pg_has_role(relowner, 'USAGE') AND row_security_active(oid)
+    LOOP
+        EXECUTE format('ALTER TABLE ONLY %s %s', switch.relation, switch.off);
+        switch_on := switch_on || format('ALTER TABLE ONLY %s %s', switch.relation, switch.back);
+    END LOOP;
+    PERFORM set_config('search_path', {search_path}, true), set_config('TimeZone', zone, true), set_config('row_security', 'off', true);
+
+    CREATE UNLOGGED TABLE {schema}.skipped (n bigint PRIMARY KEY, reason text);
+    CREATE UNLOGGED TABLE {schema}.rewritten (n bigint PRIMARY KEY);
+{own_conflicts}
+    -- A row that is skipped keeps its keys, or stays away, which can be a conflict for further rows.
+    LOOP
+        ANALYZE {schema}.skipped;
+        TRUNCATE {schema}.rewritten;
+        known := (SELECT count(*) FROM {schema}.skipped);
+{further_conflicts}
+        conflicts := (SELECT count(*) FROM {schema}.skipped);
+        EXIT WHEN conflicts = known;
+    END LOOP;
+{reports}
+
+    is_stopped := conflicts > 0 AND NOT may_skip;
+    IF NOT is_stopped THEN
+{writes}
+        CREATE TABLE {schema}.undone AS SELECT now() AS at;
+    END IF;
+    DROP TABLE {schema}.skipped, {schema}.rewritten;
+    FOREACH statement IN ARRAY switch_on LOOP
+        EXECUTE statement;
+    END LOOP;
+    IF NOT is_stopped THEN
+        RAISE NOTICE 'undone: {commits}%', CASE WHEN conflicts > 0 THEN format('; conflicts skipped: %s', conflicts) ELSE '' END;
+        RAISE NOTICE 'when you no longer need the rows in {schema}: DROP SCHEMA {schema} CASCADE;';
+    END IF;
+    RETURN is_stopped;
+END {quote};
+
+-- That function runs the owner's checks and index expressions, which could leave a SET ROLE with RESET ROLE. PostgreSQL
+-- refreshes a materialized view as its owner, and lets no code change the role or leave anything behind in the session.
+CREATE MATERIALIZED VIEW {scratch}.as_owner AS SELECT WHERE {scratch}.undo(:'skip_conflicts') WITH NO DATA;
+ALTER MATERIALIZED VIEW {scratch}.as_owner OWNER TO {owner};
+GRANT EXECUTE ON FUNCTION {scratch}.undo TO {owner};
+
+DO $$ BEGIN
+    FOR attempt IN 1..{attempts} LOOP
+    BEGIN
+        REFRESH MATERIALIZED VIEW {scratch}.as_owner;
+        RETURN;
+    EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+        -- This releases all locks, so the queries that have queued behind them can run.
+        RAISE NOTICE 'another transaction uses one of the tables (attempt % of {attempts})', attempt;
+        PERFORM pg_sleep(1);
+    END;
+    END LOOP;
+    RAISE 'could not get a lock, so nothing was changed'
+        USING HINT = 'End the long transaction that pg_stat_activity shows, and run this file again.';
+END $$;
+
+-- A query on the view could run code of its owner.
+SELECT pg_relation_size('{scratch}.as_owner') > 0 AS is_stopped \gset
+DROP MATERIALIZED VIEW {scratch}.as_owner;
+DROP FUNCTION {scratch}.undo;
+DROP SCHEMA {scratch};
+COMMIT;
+
+\if :is_stopped
+\set SHOW_CONTEXT never
+DO $$ BEGIN
+    RAISE 'there are conflicts, so nothing was undone' USING HINT =
+        'To undo all other rows, repeat the command with: -v skip_conflicts=on';
+END $$;
+\endif

@@ -1,0 +1,81 @@
+"""The results of `haop restore --undo`."""
+
+from collections import Counter, defaultdict
+from functools import partial
+
+from haop.backup.tables.command import psql_command
+from haop.backup.undo.changes import Action
+from haop.backup.undo.file import Undo
+from haop.backup.undo.restore import Plan, Prepared
+from haop.backup.undo.scope import Scope
+from haop.cli.output import Part, Result, styled
+from haop.cli.output.console import warn
+from haop.model.text import one_line
+from haop.project import Project
+
+_VERBS = {
+    Action.RETURN: "bring back",
+    Action.UPDATE: "change back",
+    Action.REPLACE: "replace",
+    Action.REMOVE: "remove",
+}
+
+
+def other_commits(scope: Scope) -> str:
+    """Return the sentence that counts the commits which would be undone together with the mistake."""
+    count = f"{scope.other_commits:,} other commit{'s' if scope.other_commits > 1 else ''}"
+    return one_line(f"{count} within {scope.commits} changed {_tables(scope)}, and would be undone there too")
+
+
+def dry_run(plan: Plan) -> str:
+    """Return the line that a dry run prints."""
+    scope = plan.scope
+    return one_line(
+        f"plan: compare {_tables(scope)} of the database {scope.database} before and after {scope.commits}, with "
+        f"backup {plan.before.choice.backup.id}, and write the file that undoes the differences"
+    )
+
+
+def prepared(project: Project, scope: Scope, result: Prepared) -> Result:
+    """Return what the file of the undo will do, and the command that runs it."""
+    lines: list[Part] = []
+    if result.gone:
+        message = f"{', '.join(result.gone)} was dropped or detached since, so its rows are not part of the undo"
+        lines.append(partial(warn, one_line(message), scope.table_restore(scope.tables.values())))
+    if not (undo := result.undo):
+        return Result(
+            [*lines, one_line(f"nothing to undo: {scope.commits} left the rows of {_tables(scope)} the same")]
+        )
+    return Result(
+        [
+            *lines,
+            f"Nothing has changed yet. The undo of {scope.commits} will, in one transaction:",
+            *_effects(scope, undo),
+            "Writes to these tables wait meanwhile, and their triggers do not fire.",
+            "If later work conflicts with the undo, it lists those rows and changes nothing.",
+            f"What it removes or overwrites is kept in the schema {undo.schema}.",
+            "",
+            "Next, run the undo:",
+            styled(f"  {psql_command(project, scope.database, undo, result.file)}", "bold"),
+        ]
+    )
+
+
+def _effects(scope: Scope, undo: Undo) -> list[str]:
+    counts: dict[str, Counter[Action]] = defaultdict(Counter)
+    for each in undo.changes:
+        is_root = each.table.oid == each.table.root  # it may have been renamed since
+        counts[str(each.table) if is_root else scope.tables[each.table.root]].update(each.counts)
+    lines = []
+    for name, found in sorted(counts.items()):
+        parts = (
+            f"{verb} {found[action]:,} row{'s' * (found[action] > 1)}"
+            for action, verb in _VERBS.items()
+            if found[action]
+        )
+        lines.append(one_line(f"  {name}: {', '.join(parts)}"))
+    return lines
+
+
+def _tables(scope: Scope) -> str:
+    return ", ".join(sorted(scope.tables.values()))

@@ -1,0 +1,83 @@
+"""Makes mistakes in a database, and undoes them through the command line."""
+
+import re
+import shlex
+import subprocess
+import sys
+from dataclasses import dataclass
+
+from haop.cluster import Cluster
+from haop.model.lsn import Lsn
+from tests import support
+
+SKIP = ("-v", "skip_conflicts=on")
+
+
+@dataclass
+class Database:
+    cluster: Cluster
+    name: str
+    role: str
+
+    def sql(self, statement, database=None):
+        """Run statements as the superuser."""
+        return support.sql(self.cluster, "db1", statement, database=database or self.name)
+
+    def write(self, statements):
+        """Run statements in one transaction as the owner."""
+        self.sql(f"SET ROLE {self.role}; SET search_path = public; {statements}")
+
+    def commit(self, statements):
+        """Run statements like `write`, and return the position of their commit."""
+        self.sql("CREATE EXTENSION IF NOT EXISTS pg_walinspect SCHEMA public", "postgres")
+        ((start,),) = self.sql("SELECT pg_current_wal_flush_lsn()::text")
+        self.write(f"{statements}; SELECT pg_logical_emit_message(true, 'mistake', '')")
+        records = f"public.pg_get_wal_records_info('{start}', pg_current_wal_flush_lsn())"
+        ((position,),) = self.sql(
+            f"SELECT start_lsn::text FROM {records} WHERE record_type = 'COMMIT'"
+            f" AND xid::text IN (SELECT xid::text FROM {records} WHERE record_type = 'MESSAGE' AND xid <> 0)",
+            "postgres",
+        )
+        return str(Lsn.parse(position))
+
+    def rows(self, *tables):
+        """The rows of each table as sorted texts."""
+        return [
+            sorted(row for (row,) in self.sql(f"SELECT whole::text FROM public.{name} AS whole")) for name in tables
+        ]
+
+    def haop(self, *words, code=0):
+        """Run haop in the project's folder; returns standard error, and then standard output."""
+        argv = [sys.executable, "-m", "haop", *words]
+        done = subprocess.run(
+            argv, cwd=self.cluster.project.root, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == code, done.stderr
+        return done.stderr + done.stdout
+
+    def prepare(self, commits, *options):
+        return Prepared(self, self.haop("restore", "--undo", commits, *options))
+
+    def refusal(self, commits, *options):
+        """The error of an undo that is refused, on one line; no schema may be left."""
+        schemas = self.sql("SELECT count(*) FROM pg_namespace WHERE nspname ~ '^restored'")
+        printed = self.haop("restore", "--undo", commits, *options, code=2)
+        assert self.sql("SELECT count(*) FROM pg_namespace WHERE nspname ~ '^restored'") == schemas
+        return " ".join(printed.split())
+
+
+@dataclass
+class Prepared:
+    database: Database
+    screen: str
+
+    @property
+    def schema(self):
+        return re.search(r"restored_\d+_\d+", self.screen)[0]
+
+    def run(self, *options, code=0):
+        """Run the command that the screen ends with."""
+        return self.database.haop(*shlex.split(self.screen.splitlines()[-1])[1:], *options, code=code)
+
+    def conflicts(self, table, key="id"):
+        return dict(self.database.sql(f"SELECT {key}, haop_conflict FROM {self.schema}.{table}_conflicts"))

@@ -1,0 +1,94 @@
+"""Which tables and commits an undo covers, and the options that it refuses."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.backup.changes.model import Change, Kind, Transaction
+from haop.backup.commit import Commit, CommitRange
+from haop.backup.undo.scope import Request, choose
+from haop.errors import Refused
+from haop.model.lsn import Lsn
+
+pytestmark = pytest.mark.quick
+
+NOW = datetime(2026, 1, 31, tzinfo=UTC)
+
+
+def scope(*commits, tables=(), database=None):
+    """Each commit is a text such as "deleted a, updated b". A leading "!" lists it, and "wiki:" names its database."""
+    transactions = []
+    for position, text in enumerate(commits, 1):
+        where, _, effects = text.lstrip("!").rpartition(":")
+        commit, name = Commit(Lsn(position)), where or "shop"
+        common = {"commit": commit, "timeline": 1, "time": NOW, "database": name, "database_oid": 1}
+        changes = [
+            Change(**common, kind=Kind(kind), table=("public", table), oid=ord(table), is_minor=text[0] != "!")
+            for kind, table in map(str.split, effects.split(","))
+        ]
+        transactions.append(Transaction(commit, NOW, name, changes))
+    span = CommitRange(transactions[0].commit, transactions[-1].commit)
+    request = Request(commits=span, tables=[("public", name) for name in tables], database=database)
+    return choose(request, transactions, "shop")
+
+
+@pytest.mark.parametrize(
+    ("commits", "tables", "others"),
+    [
+        (["deleted a, inserted b"], "ab", 0),
+        (["deleted a", "!updated b", "updated c", "deleted d"], "abd", 0),
+        (["deleted a", "updated a, inserted c", "updated a, inserted c", "inserted c", "deleted a"], "a", 2),
+        (["deleted a", "deleted b, updated c", "deleted a, deleted b", "inserted c", "deleted a"], "abc", 3),
+        (["deleted a", "!wiki:deleted b", "wiki:updated a", "dropped c", "deleted a"], "a", 0),
+        (["deleted a, dropped-index b"], "a", 0),
+    ],
+)
+def test_tables_are_those_of_the_mistake_and_of_its_cascades(commits, tables, others):
+    found = scope(*commits)
+    assert (sorted(found.tables), found.other_commits) == ([*map(ord, tables)], others)
+
+
+def test_rows_with_one_key_differ_after_a_truncation_or_without_updates():
+    found = scope("truncated a, updated a, deleted b, inserted b, deleted c, updated c, inserted d")
+    assert found.renewed == {ord("a"), ord("b")}
+
+
+def test_table_option_ignores_what_happened_to_other_tables():
+    found = scope("dropped a", "!columns-changed b", "deleted c", tables="c")
+    assert found.tables == {ord("c"): "public.c"}
+
+
+@pytest.mark.parametrize(
+    ("commits", "options", "message", "hint"),
+    [
+        (["dropped a"], {}, "0/1 dropped public.a, and", "haop restore --before 0/1 --table public.a"),
+        (["wiki:columns-changed a, updated b"], {}, "the columns of", "--undo 0/1 --table public.b --database wiki"),
+        (["deleted a", "columns-changed a", "deleted a"], {}, "the columns of public.a", "--table public.a"),
+        (["dropped-index a"], {}, "changed no rows", "haop backup changes"),
+        (["dropped-database a"], {}, "dropped a database", "--before 0/1"),
+        (["deleted a", "wiki:deleted a"], {}, "but 0/2 in wiki", "--database NAME"),
+        (["deleted a"], {"tables": "b"}, "did not change public.b", "changed tables: public.a"),
+        (["deleted a"], {"database": "wiki"}, "no rows in the database wiki", "haop backup changes"),
+    ],
+)
+def test_refusal_names_the_way_that_works(commits, options, message, hint):
+    with pytest.raises(Refused, match=message) as refusal:
+        scope(*commits, **options)
+    assert refusal.value.hint.endswith(hint)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--undo yesterday", "cannot read 'yesterday'"),
+        ("--undo 0/1..", "cannot read '0/1..'"),
+        ("--undo 0/1 --latest", "--undo needs no target"),
+        ("--undo 0/1 --schema app", "--undo needs no target"),
+        ("--latest --with-other-commits", "--with-other-commits is an option of --undo"),
+        ("--latest --table a --keep-sequences", "--keep-sequences is no option of this restore"),
+        ("--from s3://backups/shop --keep-sequences", "--keep-sequences is no option of this restore"),
+    ],
+)
+def test_options_of_another_restore_are_refused(haop, options, message):
+    done = haop("restore", *options.split())
+    assert (done.code, message in done.err) == (2, True), done
