@@ -41,10 +41,10 @@ def failover(
 ) -> None:
     """Make the primary fail under load, and measure the failover.
 
-    Afterwards the old primary rejoins as a standby. Test clients write and read every 5 ms through multi-host
-    connection strings. They use their own schema, haop_drill, which is dropped afterwards. Applications lose their
-    connections to the old primary. haop then looks for every acknowledged write on the new primary, and compares the
-    results with [objectives].
+    Afterwards the old primary rejoins as a standby. Test clients write and read every 5 ms. They connect through the
+    endpoint if there is one, else to all nodes; see --route. They use their own schema, haop_drill, which is dropped
+    afterwards. Applications lose their connections to the old primary. haop then looks for every acknowledged write on
+    the new primary, and compares the results with [objectives].
 
     With --repeat, the nodes take turns as primary. The series stops if the cluster is not healthy within a minute after
     a drill, and on Ctrl-C; the results so far are shown. The worst verdict decides the exit code.
