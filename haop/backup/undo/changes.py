@@ -19,7 +19,7 @@ from haop.backup.undo.tables import Column, Table
 
 ROWS_PER_TABLE = 2**40  # the numbers of a table's rows begin at a multiple
 
-# Equal values of these types look the same. Other types have no equality, as json, or a coarser one, as numeric.
+# Equal values of these types look the same. Other types have no equality, as json, or a coarser one, as interval.
 _EXACT = {"smallint", "integer", "bigint", "boolean", "uuid", "date", "bytea"}
 _EXACT |= {"timestamp with time zone", "timestamp without time zone"}
 _TEXTS = {"text", "character varying"}
@@ -127,6 +127,8 @@ def same(column: Column, left: str, right: str) -> str:
         return f"{left} IS NOT DISTINCT FROM {right}"
     if column.stored_as in _TEXTS:
         return f'{left} IS NOT DISTINCT FROM {right} COLLATE "C"'
+    if column.stored_as == "numeric":  # common, and much faster than as text
+        return f"({left} IS NOT DISTINCT FROM {right} AND scale({left}) IS NOT DISTINCT FROM scale({right}))"
     return f"ROW({left})::text = ROW({right})::text"
 
 

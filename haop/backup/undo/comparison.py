@@ -32,10 +32,10 @@ def files_query(tables: Collection[int]) -> str:
     return query("backup/undo/files").format(tables=", ".join(map(str, tables)))
 
 
-def dump_script(roots: Collection[int], parents: Collection[int]) -> str:
-    """Return the SQL with which `table` of `backup.sh` prints the rows of these tables, after an empty manifest."""
+def dump_script(roots: Collection[int], watched: Collection[int]) -> str:
+    """Return the SQL with which `table` of `backup.sh` prints the rows of `roots`, and the files of `watched`."""
     manifest = ", ".join(f"'{each.name}'" for each in fields(Manifest))
-    return query("backup/undo/dump").format(members=members_query(roots), files=files_query(parents), manifest=manifest)
+    return query("backup/undo/dump").format(members=members_query(roots), files=files_query(watched), manifest=manifest)
 
 
 class Comparison:

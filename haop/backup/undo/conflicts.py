@@ -10,10 +10,11 @@ from haop.backup.undo.changes import Action, Changes, all_of, any_of, value
 from haop.backup.undo.tables import ForeignKey, Index
 
 
-def of_own_rows(changes: Changes) -> Iterator[str]:
+def of_own_rows(changes: Changes, restarted: Collection[int]) -> Iterator[str]:
     """Yield the statements for the conflicts that a row has whatever happens to the others.
 
-    A value that is already as it was before the commits is no conflict.
+    A value that is already as it was before the commits is no conflict. The `restarted` tables were emptied after the
+    commits, and issue their ids again.
     """
     table = changes.table
     columns = "".join(
@@ -22,6 +23,14 @@ def of_own_rows(changes: Changes) -> Iterator[str]:
         for each in table.writable
         if each.name in changes.updated
     )
+    for key in table.parents:  # half of the earlier reference and half of a later one could be a third parent
+        if len(names := _child_columns(key)) > 1 and changes.may_update(names):
+            moved = any_of(
+                f"NOT {changes.sets([name])} AND NOT {changes.is_as('b', [table.column(name)])}" for name in names
+            )
+            columns += f" WHEN {changes.sets(names)} AND {moved} THEN {literal(f'{key.name} was changed since')}"
+    if table.root in restarted:
+        columns = " WHEN true THEN 'the table was emptied since, and another row has its primary key'"
     # If a parent has nothing but its key, nothing shows that the live row is the same one.
     is_recognizable = not table.children or len(table.writable) > len(table.key)
     is_back = changes.is_as("b") if is_recognizable else "false"
@@ -51,8 +60,7 @@ def of_own_rows(changes: Changes) -> Iterator[str]:
 def among_rows(everything: Mapping[int, Changes], restarted: Collection[int]) -> Iterator[str]:
     """Yield the statements for the conflicts that depend on other rows; they are repeated until none finds a row.
 
-    They also fill the table `rewritten`. The `restarted` tables were emptied after the commits, and issue their ids
-    again.
+    They also fill the table `rewritten`.
     """
     for changes in everything.values():
         if statements := [*_rewrites(changes)]:
@@ -184,7 +192,8 @@ def _unwanted_actions(changes: Changes, key: ForeignKey, everything: Mapping[int
 def _loses(changes: Changes, key: ForeignKey) -> str:
     """Return the condition that the live row is removed, or gets other values in the columns that a key refers to."""
     names = {*_parent_columns(key)}
-    index = next(each for each in changes.table.indexes if {term.left for term in each.terms} == names)
+    fitting = (each for each in changes.table.indexes if {term.left for term in each.terms} == names)
+    index = min(fitting, key=lambda each: each.is_exclusion)
     kept = all_of(term.test(f"l.{term.left}", value(changes.table.column(term.left), "b")) for term in index.terms)
     return f"(x.action = 'remove' OR {changes.sets(_parent_columns(key))} AND {kept} IS NOT TRUE)"
 

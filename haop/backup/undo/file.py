@@ -22,7 +22,7 @@ class Undo:
     schema: str
     changes: Sequence[Changes]  # of the tables that have any
     description: Description
-    restarted: Collection[int]  # the parents that were emptied after the commits, and issue their ids again
+    restarted: Collection[int]  # the tables that were emptied after the commits, and issue their ids again
     owner: str  # of the tables; all code runs as this role
     needs_superuser: bool  # as the login
     search_path: str  # as SQL; for the bodies of the functions that checks and indexes call
@@ -47,7 +47,9 @@ def render(undo: Undo, major: int) -> str:
         "lock": literal(f"LOCK TABLE {tables} IN EXCLUSIVE MODE"),
         "checksum": undo.description.checksum,
         "checksum_query": literal(undo.description.checksum_query),
-        "own_conflicts": _block(1, (_execute(text) for each in changes for text in conflicts.of_own_rows(each))),
+        "own_conflicts": _block(
+            1, (_execute(text) for each in changes for text in conflicts.of_own_rows(each, undo.restarted))
+        ),
         "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, undo.restarted))),
         "reports": _block(1, (line for each in changes for line in _report(each))),
         "writes": _block(2, _writes(changes)),

@@ -3,6 +3,7 @@
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,6 +13,7 @@ from haop.backup.changes.names import record as record_names
 from haop.backup.choice import Target
 from haop.backup.records import TABLE_RESTORES
 from haop.backup.recovery import Recovery
+from haop.backup.service import BackupService
 from haop.backup.tables.manifest import TableDump
 from haop.backup.tables.move_back import safe_schemas
 from haop.backup.tables.restore import destination
@@ -24,16 +26,18 @@ from haop.backup.undo.scope import Request, Scope
 from haop.backup.undo.tables import Description, Table, describe
 from haop.cluster import Cluster
 from haop.errors import Refused
+from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.postgres.connection import BoundedConnection, connected, query
 from haop.project.audit import audited
 from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import Progress
+from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 
 _LOAD_SECONDS = 24 * 3600.0  # to compare large tables
+_BESIDE = "restore it beside the present one: "
 _MAY_CREATE = "SELECT has_database_privilege(%s::name, current_database(), 'CREATE')"
 _SCHEMAS = "SELECT nspname FROM pg_namespace WHERE oid IN (SELECT extnamespace FROM pg_extension) ORDER BY 1"
 
@@ -71,21 +75,21 @@ def plan(cluster: Cluster, request: Request, progress: Progress) -> Plan:
         Refused: the commits cannot be undone; the hint names the way that works.
     """
     first, last = request.commits.first, request.commits.last
-    with listing.between(cluster, first, last, progress) as transactions:
-        chosen = scope.choose(request, transactions, cluster.project.spec.database)
-    endpoint = destination(cluster, TableSelection((), (), chosen.database))
-    with _session(cluster, endpoint, chosen) as link:
-        description = describe(link, chosen.tables)
-        _require_comparable(chosen, description.tables)
-        _require_one_owner(chosen, description.tables)
-        _require_trust(link, chosen, description.tables[0].owner, [each.sql_name for each in description.tables])
-    return Plan(
-        scope=chosen,
-        endpoint=endpoint,
-        description=description,
-        before=Recovery.plan_for_running(cluster, Target(before=first), progress),
-        after=Recovery.plan_for_running(cluster, Target(lsn=Lsn(last.lsn.position + 1)), progress),
-    )
+    BackupService.of(cluster)  # the listing would start a stopped service for a moment
+    targets = Target(before=first), Target(lsn=Lsn(last.lsn.position + 1))
+    with ThreadPoolExecutor(1) as pool:  # each of the three reads all WAL of the commits
+        recoveries = pool.submit(lambda: [Recovery.plan_for_running(cluster, each, NO_PROGRESS) for each in targets])
+        with listing.between(cluster, first, last, progress) as transactions:
+            chosen = scope.choose(request, transactions, cluster.project.spec.database)
+        endpoint = destination(cluster, TableSelection((), (), chosen.database))
+        with _session(cluster, endpoint, chosen) as link:
+            description = describe(link, chosen.tables)
+            _require_comparable(chosen, description.tables)
+            _require_one_owner(chosen, description.tables)
+            _require_trust(link, chosen, description.tables[0].owner, [each.sql_name for each in description.tables])
+        with progress.step("choose the backup"):
+            before, after = recoveries.result()
+    return Plan(scope=chosen, endpoint=endpoint, description=description, before=before, after=after)
 
 
 def execute(cluster: Cluster, plan: Plan, progress: Progress) -> Prepared:
@@ -130,9 +134,9 @@ def _require_comparable(chosen: Scope, tables: Sequence[Table]) -> None:
     def refuse(roots: Collection[int], problem: str) -> None:
         if roots:
             names = sorted(chosen.tables[oid] for oid in roots)
-            hint = f"restore it beside the present one: {chosen.table_restore(names)}"
+            hint = _BESIDE + chosen.table_restore(names)
             if rest := [name for oid, name in chosen.tables.items() if oid not in roots]:
-                hint += f"; to undo only the other tables: {chosen.undo_of(rest)}"
+                hint += "; to undo only the other tables: " + chosen.undo_of(rest)
             raise Refused(problem.format(", ".join(names)), hint=hint)
 
     refuse(chosen.tables.keys() - {each.root for each in tables}, "{} was dropped since, or is unlogged")
@@ -157,7 +161,8 @@ def _require_one_owner(chosen: Scope, tables: Sequence[Table]) -> None:
         owners = "; ".join(f"{owner} has {', '.join(sorted(names))}" for owner, names in sorted(by_owner.items()))
         hint = "give them one owner with ALTER TABLE ... OWNER TO"
         if sum(map(len, by_owner.values())) == len(chosen.tables):
-            hint += f", or undo each owner's tables in turn: {'; '.join(map(chosen.undo_of, by_owner.values()))}"
+            commands = [*map(chosen.undo_of, by_owner.values())]
+            hint += Hint(f", or undo each owner's tables in turn: {'; '.join(commands)}", includes=commands)
         raise Refused(f"an undo runs as the owner of its tables, and these have several: {owners}", hint=hint)
 
 
@@ -192,7 +197,7 @@ def _new_schema(cluster: Cluster, plan: Plan, schema: str) -> Iterator[None]:
 def _load(cluster: Cluster, plan: Plan, comparison: Comparison, state: str, progress: Progress) -> None:
     chosen, recovery = plan.scope, plan.before if state == "before" else plan.after
     commit = chosen.commits.first if state == "before" else chosen.commits.last
-    script = dump_script(chosen.tables, _parents(plan))
+    script = dump_script(chosen.tables, _with_parents(plan))
     with (
         progress.step(f"recover the tables as they were {state} {commit}") as say,
         closing(recovery.run(say, "table", chosen.database, comparison.schema, "{}", script)) as pieces,
@@ -205,12 +210,12 @@ def _load(cluster: Cluster, plan: Plan, comparison: Comparison, state: str, prog
             name = chosen.tables[error.table.root]
             raise Refused(
                 f"{error.table} had other columns or another primary key {state} {commit} than it has today",
-                hint=f"restore it beside the present one: {chosen.table_restore([name])}",
+                hint=_BESIDE + chosen.table_restore([name]),
             ) from error
 
 
-def _parents(plan: Plan) -> set[int]:
-    return {key.parent_root for each in plan.description.tables for key in each.parents}
+def _with_parents(plan: Plan) -> set[int]:
+    return {*plan.scope.tables, *(key.parent_root for each in plan.description.tables for key in each.parents)}
 
 
 def _plan_file(
@@ -218,7 +223,7 @@ def _plan_file(
 ) -> Undo:
     spec, chosen, owner = cluster.project.spec, plan.scope, changes[0].table.owner
     _require_trust(link, chosen, owner, {name for each in changes for _, name in conflicts.neighbours(each)})
-    ((files,),) = link.execute(files_query(_parents(plan)).encode())
+    ((files,),) = link.execute(files_query(_with_parents(plan)).encode())
     ((may_create,),) = link.execute(_MAY_CREATE, [owner])
     declared = {(database.name, database.owner) for database in spec.all_databases}
     can_log_in = spec.deployment.manages_nodes and (chosen.database, owner) in declared

@@ -10,6 +10,7 @@ from haop.backup.changes.model import Change, Kind, TableName, Transaction
 from haop.backup.commit import CommitRange
 from haop.backup.identifiers import format_table_name
 from haop.errors import Refused
+from haop.model.hint import Hint
 
 _OF_TABLES = {
     Kind.DROPPED: "dropped",
@@ -51,7 +52,7 @@ class Scope:
     def _command(self, names: Iterable[str], *target: str) -> str:
         database = [] if self.is_default_database else ["--database", self.database]
         tables = [word for name in sorted(names) for word in ("--table", name)]
-        return shlex.join(["haop", "restore", *target, *tables, *database])
+        return Hint(f"haop restore {shlex.join([*target, *tables, *database])}", "restore")
 
 
 class _Effect(NamedTuple):
@@ -172,7 +173,7 @@ def _require_only_rows(scope: Scope, effects: Collection[_Effect], names: Mappin
         what = ", ".join(sorted(f"{_OF_TABLES[kind]} {names[oid]}" for oid, kind in altered))
         hint = scope.table_restore({names[oid] for oid, _ in altered})
         if rest := scope.tables.keys() - {oid for oid, _ in altered}:
-            hint += f"; then, for the rows of the other tables: {scope.undo_of(names[oid] for oid in rest)}"
+            hint += "; then, for the rows of the other tables: " + scope.undo_of(names[oid] for oid in rest)
         raise Refused(f"{scope.commits} {what}, and --undo takes back only changes of rows", hint=hint)
     if not scope.tables:
         hint = "for the command that fits: haop backup changes"

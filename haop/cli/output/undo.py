@@ -32,7 +32,8 @@ def dry_run(plan: Plan) -> str:
     scope = plan.scope
     return one_line(
         f"plan: compare {_tables(scope)} of the database {scope.database} before and after {scope.commits}, with "
-        f"backup {plan.before.choice.backup.id}, and write the file that undoes the differences"
+        f"backup {plan.before.choice.backup.id}, and write the file that undoes the differences; writes to "
+        "those tables wait while that file runs"
     )
 
 

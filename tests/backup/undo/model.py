@@ -34,6 +34,9 @@ def undo(rules, before, after, live, *, truncated):
                 columns = {name for name in old if old[name] != new[name]}
                 steps[table, key] = Step(now and now | {name: old[name] for name in columns}, columns, False)
                 is_conflict = not now or any(now[name] not in {old[name], new[name]} for name in columns)
+                references = [{*each.columns} for each in rules.references if each.child == table]
+                rest = {name for names in references if names & columns for name in names - columns}
+                is_conflict = is_conflict or any(now[name] != old[name] for name in rest)
             else:
                 steps[table, key] = Step(old, {*(old or new)}, True)
                 is_conflict = now is not None and now not in (old, new)

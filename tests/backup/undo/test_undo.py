@@ -202,13 +202,19 @@ def test_other_commits_of_a_range_need_their_own_consent(shop):
 
 
 @on_newest
-def test_rows_do_not_return_to_a_parent_that_was_emptied_since(shop):
+def test_later_work_that_changes_what_a_key_means_is_a_conflict(shop):
     shop.write(USERS)
-    commit = shop.commit("DELETE FROM orders WHERE id = 1")
-    shop.write("TRUNCATE users RESTART IDENTITY CASCADE; INSERT INTO users (name) VALUES ('new')")
+    shop.write("""
+        CREATE TABLE seats (hall int, seat int, PRIMARY KEY (hall, seat));
+        CREATE TABLE tickets (id int PRIMARY KEY, hall int, seat int, FOREIGN KEY (hall, seat) REFERENCES seats);
+        INSERT INTO seats VALUES (1, 1), (1, 2), (2, 1), (2, 2); INSERT INTO tickets VALUES (1, 1, 1)""")
+    commit = shop.commit("DELETE FROM orders WHERE id = 1; UPDATE users SET name = NULL; UPDATE tickets SET seat = 2")
+    shop.write("TRUNCATE users RESTART IDENTITY CASCADE; INSERT INTO users DEFAULT VALUES; UPDATE tickets SET hall = 2")
     prepared = shop.prepare(commit)
     prepared.run(code=1)
     assert prepared.conflicts("orders") == {1: "public.users was emptied since, and has issued its ids again"}
+    assert prepared.conflicts("users")[1].startswith("the table was emptied since")
+    assert prepared.conflicts("tickets") == {1: "tickets_hall_seat_fkey was changed since"}
 
 
 @on_newest
