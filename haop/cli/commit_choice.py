@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from haop.backup.changes import listing
+from haop.backup.changes.bursts import Entries
 from haop.backup.changes.model import Change, Query
 from haop.backup.changes.shortlist import shortlist
 from haop.backup.choice import Target
@@ -40,7 +41,7 @@ def choose(cluster: Cluster, selection: TableSelection) -> tuple[Target, TableSe
     for title, since in periods.items():
         query = Query(since=since, database=selection.database, tables=selection.tables)
         with listing.find(cluster, query, Terminal()) as found:
-            changes, count = shortlist(found.changes)
+            changes, count = shortlist(each.as_change() for each in Entries(found.changes, each_write=True))
         has_earlier = since > min(periods.values()) and not any(each.is_before_archive for each in found.unread)
         if has_earlier and not changes:
             continue
@@ -64,7 +65,7 @@ def choose(cluster: Cluster, selection: TableSelection) -> tuple[Target, TableSe
 
 
 def _show(title: str, changes: Sequence[Change]) -> None:
-    lines = [title, *results.table(changes, numbered=True)]
+    lines = [title, *results.numbered(changes)]
     if any(map(results.lacks_name, changes)):
         lines.append(results.NUMBER_NOTE)
     Terminal().announce("\n".join(lines))

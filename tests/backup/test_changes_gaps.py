@@ -2,16 +2,22 @@
 
 import gzip
 import shutil
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
 from haop.backup import commands
 from haop.backup.changes import listing, names, start
-from haop.backup.changes.model import Query
+from haop.backup.changes.model import Columns, Query
+from haop.backup.changes.reading import Reading
+from haop.backup.commit import Commit
+from haop.backup.repository import History
 from haop.backup.service import BackupService
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
+from haop.model.server import Fork
+from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
@@ -118,6 +124,39 @@ def test_without_earlier_lists_existing_tables_have_names_and_dropped_ones_numbe
     ]
 
 
+def test_a_list_from_before_a_gap_names_a_dropped_table_unless_it_was_renamed(shared, tmp_path):
+    _, renamed = create(shared, "known"), create(shared, "former")
+    names.record(shared)
+    shared.runtime.stop("backup")
+    switch = "SELECT pg_walfile_name(pg_switch_wal())"
+    run(shared, switch, "ALTER TABLE public.former RENAME TO present")
+    ((segment,),) = run(shared, switch)
+    since = time_between_commits()
+    run(shared, "DROP TABLE public.known", "DROP TABLE public.present")
+    up(shared, Quiet())
+    switch_wal(shared)
+    run(shared, "CHECKPOINT")
+    file = await_compressed(shared, segment)
+    shutil.move(file, tmp_path / "segment")
+    try:
+        changes, _ = find(shared, since)
+    finally:
+        shutil.move(tmp_path / "segment", file)
+        file.chmod(0o644)
+
+    assert [(each.kind, each.table) for each in changes[:1]] == [("dropped", ("public", "known"))]
+    assert [(each.oid, each.table) for each in changes[1:]] == [(renamed, None)]
+
+
+def test_a_list_that_was_ahead_of_the_promoted_standby_is_supposed():
+    relation = f"+ relation 5 20000 1259 (0,1) 700 {b'orders'.hex()} r 2200 20000 0 0"
+    lists = names.parse(["list 1 0/10 whole", "list 1 0/30 changes", relation, "list 2 0/40 whole"])
+
+    supposed = start.unproven_relations(lists, History(2, (Fork(timeline=1, at=Lsn(0x20)),)), 0)
+
+    assert [each.name for each in supposed] == ["orders"]
+
+
 def test_a_database_without_connect_has_numbers_and_is_named(shared):
     run(shared, "CREATE DATABASE closed", "REVOKE ALL ON DATABASE closed FROM PUBLIC")
     since, oid = time_between_commits(), create(shared, "hidden", database="closed")
@@ -159,6 +198,74 @@ def test_truncate_after_a_rewrite_in_a_released_savepoint(shared):
     run(shared, f"BEGIN; {rewrite}; TRUNCATE public.clustered; COMMIT")
 
     assert summary(find(shared, since)[0]) == [("truncated", "clustered", None)]
+
+
+def test_dropped_added_and_altered_columns_are_told_apart(shared):
+    create(shared, "shaped")
+    names.record(shared)
+    since = time_between_commits()
+    actions = {
+        "ADD price int NOT NULL DEFAULT 5; ALTER TABLE public.shaped ALTER price DROP DEFAULT": Columns(added=True),
+        "ADD luck float DEFAULT random()": Columns(added=True),
+        "ALTER price TYPE bigint": Columns(altered=True),
+        "RENAME price TO cost": Columns(altered=True),
+        "DROP note": Columns(dropped=("note",)),
+        "DROP luck, ADD more int": Columns(added=True, dropped=(None,)),
+    }
+    shared.runtime.stop("backup")  # no list gets the name of the column luck
+    run(shared, *(f"ALTER TABLE public.shaped {each}" for each in actions))
+    up(shared, Quiet())
+
+    assert [each.columns for each in find(shared, since)[0]] == [*actions.values()]
+
+
+def test_parts_that_no_list_has_shown_are_listed_without_their_names(shared):
+    create(shared, "parent")
+    create(shared, "child")
+    names.record(shared)
+    since = time_between_commits()
+    shared.runtime.stop("backup")
+    run(
+        shared,
+        "ALTER TABLE public.child ADD CONSTRAINT up FOREIGN KEY (id) REFERENCES public.parent",
+        "CREATE INDEX notes ON public.child (note)",
+        "CREATE TRIGGER lazy BEFORE UPDATE ON public.parent FOR EACH ROW"
+        " EXECUTE FUNCTION suppress_redundant_updates_trigger()",
+        "REINDEX TABLE CONCURRENTLY public.child",
+        "ALTER TABLE public.child DROP CONSTRAINT up",
+        "DROP INDEX public.notes",
+        "DROP TRIGGER lazy ON public.parent",
+        "ALTER TABLE public.parent DROP CONSTRAINT parent_pkey",
+    )
+    up(shared, Quiet())
+
+    assert [(each.kind, each.table[1], each.part) for each in find(shared, since)[0]] == [
+        ("dropped-constraint", "child", None),
+        ("dropped-index", "child", None),
+        ("dropped-trigger", "parent", None),
+        ("dropped-constraint", "parent", "parent_pkey"),
+    ]
+
+
+def test_the_archive_is_known_from_its_first_backup_not_from_its_first_commit(shared, monkeypatch):
+    monkeypatch.setattr(Reading, "first_commit", property(lambda _: time_between_commits(), lambda *_: None), False)
+    (period,) = find(shared, time_between_commits() - timedelta(days=1))[1].unread
+
+    assert period.until <= min(each.at for each in BackupService.of(shared).read().backups)
+
+
+def test_a_range_must_begin_and_end_with_commits(shared):
+    since = time_between_commits()
+    create(shared, "ranged")
+    run(shared, "DELETE FROM public.ranged")
+    commit = find(shared, since)[0][0].commit
+    for first, last, message in (
+        (Commit(Lsn(commit.lsn.position - 8)), commit, "no commit at"),
+        (commit, Commit(Lsn(8)), "is earlier than"),
+        (commit, Commit.parse("FF/0"), "has no WAL at"),
+    ):
+        with pytest.raises(Refused, match=message), listing.between(shared, first, last, Quiet()):
+            pass
 
 
 def test_most_rows_of_a_small_table_count_as_many(shared):

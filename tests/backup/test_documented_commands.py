@@ -141,7 +141,7 @@ def drop_a_table(operator):
     operator.sql("DROP TABLE orders")
     listed = operator.follow("backup changes", code=3)  # for the WAL that was lost
     operator.values[COMMIT] = re.search(r"(\S+) +\S+ +shop +dropped public.orders", listed)[1]
-    assert listed.endswith(f"haop restore --table public.orders --before {operator.values[COMMIT]}\n")
+    assert f"haop restore --table public.orders --before {operator.values[COMMIT]}\n" in listed
     operator.values[SQL_FILE] = operator.follow("restore --table").split()[-1]
     operator.follow("psql -f")
     assert orders(operator.cluster) == [1, 2]

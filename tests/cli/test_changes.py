@@ -3,6 +3,7 @@
 import json
 import subprocess
 import tracemalloc
+import zlib
 from contextlib import nullcontext, redirect_stdout
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -11,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.backup.changes.model import Change, Kind, Listing, Query, Unread
+from haop.backup.changes.model import Change, Columns, Kind, Listing, Query, Unread
 from haop.backup.commit import Commit
 from haop.backup.identifiers import parse_table_name
 from haop.cli.dialogue import Terminal
@@ -35,25 +36,50 @@ DROP = Change(
     table=("public", "orders"),
     oid=16390,
 )
-DELETE = replace(DROP, commit=Commit(Lsn(0x7B90D48)), kind=Kind.DELETED, table=("public", "customers"), rows=48112)
+DELETE = replace(
+    DROP,
+    commit=Commit(Lsn(0x7B90D48)),
+    time=DROP.time + timedelta(minutes=5),
+    kind=Kind.DELETED,
+    table=("public", "customers"),
+    oid=16400,
+    rows=48112,
+)
+
+
+def at(second, kind, table, **values):
+    """A change of the commit that is so many seconds after that of DROP; each second is one byte of WAL."""
+    commit, time = Commit(Lsn(0x1000 + second)), DROP.time + timedelta(seconds=second)
+    values = {"table": ("public", table), "oid": zlib.crc32(table.encode()), **values}
+    return replace(DROP, commit=commit, time=time, kind=kind, **values)
+
+
+def commands(out):
+    return [line.strip().removeprefix("haop -C shop ") for line in out.splitlines() if "  haop " in line]
 
 
 def single_rows(count):
-    return (replace(DROP, commit=Commit(Lsn(0x8000000 + each)), kind=Kind.UPDATED, rows=1) for each in range(count))
+    for each in range(count):
+        time = DROP.time + timedelta(minutes=10, seconds=each / 10)
+        yield replace(DROP, commit=Commit(Lsn(0x8000000 + each)), time=time, kind=Kind.UPDATED, rows=1)
 
 
 @pytest.fixture
 def archive(folder, monkeypatch):
     """Stands in for the WAL, and records the queries and the restores."""
     support.make_project(folder / "shop")
-    archive = SimpleNamespace(changes=[], unread=[], unknown=[], closed=[], queries=[], restores=[])
+    archive = SimpleNamespace(changes=[], unread=[], unknown=[], closed=[], present={}, queries=[], restores=[])
 
     def find(_cluster, query, _progress):
         archive.queries.append(query)
         changes = (each for each in archive.changes if each.time >= query.since)
         return nullcontext(
             Listing(
-                changes=changes, unread=archive.unread, unknown_names=archive.unknown, closed_databases=archive.closed
+                changes=changes,
+                unread=archive.unread,
+                unknown_names=archive.unknown,
+                closed_databases=archive.closed,
+                present_tables={DROP.database_oid: archive.present},
             )
         )
 
@@ -78,22 +104,153 @@ def choose(haop, archive, monkeypatch):
     return partial(haop, "-C", "shop", "restore", "--table", "orders")
 
 
-def test_screen_ends_with_the_command_for_the_last_large_change(archive, changes):
-    archive.changes = [DROP, DELETE, *single_rows(1)]
+def test_each_entry_has_its_own_command(archive, changes):
+    archive.changes = [DROP, DELETE, replace(DELETE, kind=Kind.UPDATED, table=("public", "carts"), oid=7, rows=1)]
     assert changes().out.splitlines() == [
         " Commit      Time       Database  What",
         " 0/7A3F120   14:02:11   shop      dropped public.orders",
-        " 0/7B90D48   14:02:11   shop      deleted 48,112 rows of public.customers",
-        " 0/8000000   14:02:11   shop      updated 1 row of public.orders",
+        "   to bring back what was dropped:",
+        "     haop -C shop restore --table public.orders --before 0/7A3F120",
         "",
-        "to get the data from before a commit, in a new schema:",
-        "  haop -C shop restore --table public.customers --before 0/7B90D48",
+        " 0/7B90D48   14:07:11   shop      deleted 48,112 rows of public.customers",
+        "                                  updated 1 row of public.carts",
+        "   to undo the changes of rows, and keep all later work:",
+        "     haop -C shop restore --undo 0/7B90D48",
     ]
+
+
+REVERSED_MIGRATION = [
+    at(0, Kind.COLUMNS_CHANGED, "books", columns=Columns(dropped=("price",))),
+    at(1, Kind.DELETED, "django_migrations", rows=1),
+    at(9, Kind.DROPPED_CONSTRAINT, "books", part="books_pkey"),
+    at(10, Kind.DROPPED, "books"),
+    at(11, Kind.DELETED, "django_migrations", rows=1),
+]
+
+
+def test_burst_is_one_entry_whose_commands_begin_at_its_first_commit(archive, changes):
+    archive.changes = REVERSED_MIGRATION
+    assert changes().out.splitlines()[1:] == [
+        " 0/1000      14:02:11   shop      dropped public.books",
+        " ..0/100B    14:02:22             deleted 2 rows of public.django_migrations",
+        "                                  in 5 commits",
+        "   to bring back what was dropped:",
+        "     haop -C shop restore --table public.books --before 0/1000",
+        "   then, to undo the changes of rows, and keep all later work:",
+        "     haop -C shop restore --undo 0/1000..0/100B --table public.django_migrations",
+    ]
+    assert len(json.loads(changes("--json").out)["changes"]) == 5
+    assert "may have begun earlier" in changes("--since", "2026-01-31 14:02:10").out
+
+
+def test_choice_goes_to_the_first_commit_of_a_burst(archive, choose):
+    archive.changes = REVERSED_MIGRATION
+    assert "  1  0/1000      14:02:11   shop      dropped public.books" in choose(answer="1\n").err
+    assert archive.restores == [(REVERSED_MIGRATION[0].commit, "shop", [("public", "books")])]
+
+
+@pytest.mark.parametrize(
+    ("found", "present", "expected"),
+    [
+        pytest.param(
+            [at(0, Kind.DELETED, "a", rows=5000), at(3, Kind.UPDATED, "b", rows=5000)],
+            "",
+            ["restore --undo 0/1000", "restore --undo 0/1003"],
+            id="two mistakes",
+        ),
+        pytest.param(
+            [at(0, Kind.TRUNCATED, "a"), at(1, Kind.TRUNCATED, "b", database_oid=5), at(2, Kind.TRUNCATED, "c")],
+            "",
+            ["restore --undo 0/1000..0/1002", "restore --undo 0/1001"],
+            id="another database between",
+        ),
+        pytest.param(
+            [*(at(n, Kind.UPDATED, "job", rows=5000) for n in range(99)), at(99, Kind.DROPPED, "a")],
+            "",
+            ["restore --undo 0/1000..0/1062", "restore --table public.a --before 0/1063"],
+            id="during a long job",
+        ),
+        pytest.param(
+            [at(0, Kind.DROPPED, "a"), at(1, Kind.DROPPED, "b")], "ab", ["restore --before 0/1000"], id="reset"
+        ),
+        pytest.param(
+            [at(0, Kind.DROPPED, "a"), at(1, Kind.DROPPED, "b")],
+            "abcde",
+            ["restore --table public.a --table public.b --before 0/1000"],
+            id="few tables created again",
+        ),
+        pytest.param(
+            [at(0, Kind.DROPPED, "a"), at(2, Kind.DROPPED, "scratch", created=0x1001)],
+            "",
+            ["restore --table public.a --before 0/1000"],
+            id="created within",
+        ),
+        pytest.param(
+            [at(0, Kind.TRUNCATED, "a"), replace(at(1, Kind.DROPPED, "a"), table=("public", "renamed"))],
+            "",
+            ["restore --table public.a --before 0/1000"],
+            id="renamed within",
+        ),
+        pytest.param(
+            [*REVERSED_MIGRATION, at(12, Kind.COLUMNS_CHANGED, "other", columns=Columns(dropped=("book_id",)))],
+            "",
+            ["restore --before 0/1000"],
+            id="migration of a remaining table",
+        ),
+        pytest.param(
+            REVERSED_MIGRATION[:2], "", ["restore --table public.books --before 0/1000"], id="one migration reversed"
+        ),
+        pytest.param([at(0, Kind.COLUMNS_CHANGED, "a", columns=Columns(added=True))], "", [], id="added column"),
+        pytest.param([at(0, Kind.DROPPED_INDEX, "a")], "", ["copy ../before-1000 --before 0/1000"], id="index"),
+        pytest.param([at(0, Kind.TRUNCATED, "a", undone=True)], "", [], id="undone"),
+    ],
+)
+def test_commands_of_a_history(archive, changes, found, present, expected):
+    archive.changes, archive.present = found, {("public", name): 1 for name in present}
+    assert commands(changes().out) == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "values", "text"),
+    [
+        (Kind.COLUMNS_CHANGED, {"columns": Columns(dropped=("price",))}, "dropped the column price of public.a"),
+        (Kind.COLUMNS_CHANGED, {"columns": Columns(dropped=(None,))}, "dropped a column of public.a"),
+        (Kind.COLUMNS_CHANGED, {"columns": Columns(added=True)}, "added columns to public.a"),
+        (Kind.COLUMNS_CHANGED, {"columns": Columns(altered=True)}, "changed the columns of public.a"),
+        (Kind.DROPPED_CONSTRAINT, {"part": "a_pkey"}, "dropped the constraint a_pkey of public.a"),
+        (Kind.DROPPED_INDEX, {}, "dropped an index of public.a"),
+        (Kind.DROPPED_TRIGGER, {"part": "Audit"}, 'dropped the trigger "Audit" of public.a'),
+        (Kind.DROPPED_VIEW, {}, "dropped the view public.a"),
+    ],
+)
+def test_words_for_a_change_of_a_definition(archive, changes, kind, values, text):
+    archive.changes = [at(0, kind, "a", **values)]
+    assert changes().out.splitlines()[1].endswith(f"shop      {text}")
+
+
+def test_many_tables_of_one_commit_share_a_line(archive, changes):
+    archive.changes = [at(0, Kind.TRUNCATED, name) for name in "abcd"]
+    assert changes().out.splitlines()[1].endswith("truncated public.a, public.b, public.c, public.d")
+
+
+def test_queue_is_one_note_and_joins_no_mistake(archive, changes):
+    archive.changes = [at(second, Kind.DELETED, "queue", rows=20) for second in range(21)]
+    archive.changes[9] = at(9, Kind.DROPPED, "a")
+    out = changes().out
+    assert "routine: 20 commits that deleted up to 20 rows of public.queue, the last 0/1014" in out
+    restore, listing = commands(out)
+    assert restore == "restore --table public.a --before 0/1009"
+    assert changes(*listing.split()[2:]).out.count("deleted 20 rows") == 20
+
+
+def test_many_single_rows_share_one_command_without_a_commit(archive, changes):
+    archive.changes = [*single_rows(11)]
+    assert commands(changes("--table", "orders").out) == ["restore --undo COMMIT"]
 
 
 def test_each_day_has_its_date(archive, changes):
     archive.changes = [replace(DROP, time=DROP.time - DAY), DELETE]
-    assert changes("--since", "yesterday").out.splitlines()[1:5:2] == ["2026-01-30", "2026-01-31"]
+    assert changes("--since", "yesterday").out.splitlines()[1:7:5] == ["2026-01-30", "2026-01-31"]
 
 
 @pytest.mark.parametrize(
@@ -127,9 +284,9 @@ def test_bad_input_is_refused_before_any_wal_is_read(archive, changes):
 def test_next_command_restores_all_tables_of_the_commit_with_odd_names(archive, changes, haop, name):
     commit = Commit(DROP.commit.lsn, 2)
     tables = [(name, name), ("public", "orders")]
-    archive.changes = [replace(DROP, commit=commit, database=name, table=each) for each in tables]
+    archive.changes = [replace(DROP, commit=commit, database=name, table=each, oid=None) for each in tables]
     lines = changes().out.split("\n")[:-1]
-    assert [line.isprintable() for line in lines] == [True] * 6
+    assert [line.isprintable() for line in lines] == [True] * 5
     assert parse_table_name(lines[1].partition(" dropped ")[2]) == tables[0]
     words = subprocess.check_output(("bash", "-c", f"printf '%s\\0' {lines[-1]}"), text=True).split("\0")
     assert haop(*words[1:-1]).code == 0
@@ -149,19 +306,13 @@ def test_change_without_a_table_name_leads_to_a_copy(archive, changes, values, t
     out = changes().out
     assert text in out
     assert ("a number stands for" in out) == ("kind" not in values)
-    assert out.endswith("  haop -C shop copy ../before-7a3f120 --before 0/7A3F120\n")
-
-
-def test_last_change_is_suggested_also_without_a_name(archive, changes):
-    archive.changes = [DROP, replace(DROP, table=None, commit=Commit.parse("0/8000000"))]
-    assert changes().out.endswith(" --before 0/8000000\n")
-    assert changes("--table", "orders").out.endswith(" --before 0/7A3F120\n")
+    assert commands(out)[-1] == "copy ../before-7a3f120 --before 0/7A3F120"
 
 
 def test_change_without_a_name_is_restored_under_the_given_name(archive, changes):
     archive.changes = [replace(DROP, table=None)]
     out = changes("--table", "orders").out
-    assert out.endswith("  haop -C shop restore --table public.orders --before 0/7A3F120\n")
+    assert commands(out) == ["restore --table public.orders --before 0/7A3F120"]
 
 
 @pytest.mark.parametrize(("is_before_archive", "code"), [(True, 0), (False, 3)])
@@ -206,7 +357,7 @@ def test_json_has_every_change(archive, changes):
 
 def print_listing(changes, *, as_json=False):
     listing = Listing(changes=iter(changes), unread=(), unknown_names=())
-    show(listed(Query(since=NOW), listing, "shop", "haop"), as_json)
+    show(listed(Query(since=NOW - DAY, tables=[DROP.table]), listing, "shop", "haop"), as_json)
 
 
 def test_long_line_fits_80_columns():
@@ -229,7 +380,7 @@ def test_memory_does_not_grow_with_the_changes(tmp_path, as_json):
 
 
 def test_single_rows_do_not_push_a_mistake_out_of_the_choice(archive, choose):
-    archive.changes = [DROP, replace(DELETE, table=DROP.table, rows=7), *single_rows(500)]
+    archive.changes = [DROP, replace(DELETE, table=DROP.table, oid=DROP.oid, rows=7), *single_rows(500)]
     done = choose(answer="99\n2\n")
     assert "  1  0/7A3F120   14:02:11   shop      dropped public.orders" in done.err
     assert "of 502; to see all: haop backup changes --table public.orders --since 2026-01-30" in done.err

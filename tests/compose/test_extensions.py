@@ -104,7 +104,11 @@ def restore_hypertable(stack, haop):
 
 def restore_other_tables(stack, haop):
     commit, listed = mistake(stack, haop, "DROP TABLE plant.sensors, plant.events CASCADE")
-    assert listed == [("dropped", "plant.sensors", None), ("dropped", "plant.events", None)]
+    assert listed == [
+        ("dropped", "plant.sensors", None),
+        ("dropped", "plant.events", None),
+        ("dropped-constraint", "plant.readings", None),
+    ]
     out = succeed(haop, "restore", "--schema", "plant", "--schema", "cron", "--before", commit).out
     assert dict(re.findall(r"\.(\w+) has (\d+) rows", out)) == {"events": "400", "readings": "3000", "sensors": "50"}
     assert "(ask for them with --table): cron.job, " in out

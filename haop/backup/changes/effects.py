@@ -151,6 +151,7 @@ class Interpreter:
             effects.dropped_database = number
 
     def _relation(self, record: Record, index: int) -> None:
+        self._catalog.confirm(record, self._effects.locked, self._effects.position)
         row = self._catalog.track(record, self._effects.position)
         self._follows_new_column = False
         if record.action == "insert":

@@ -234,11 +234,14 @@ class _Search:
         self, history: History, wal: WalRun, first: int, until: datetime | Lsn | None, say: Callable[[str], None]
     ) -> Reading:
         found = self._found
+        unproven = start.unproven_relations(self._lists, history, wal.start.position)
         first, lists = start.lists_from(self._lists, history, wal.start.position, first)
         wal = start.with_open_transactions(self._service, wal, first, found.segment_bytes)
         total = size(len(wal.segments) * found.segment_bytes)
         rows = self._files.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - the stack closes it
         reading = Reading(wal, lists, rows, until)
+        for entry in unproven:
+            reading.catalogs[entry.database].suppose(entry)
         settings = [*start.awk_settings(self._query, lists)]
         reading.run(self._service, settings, lambda lsn: say(f"{size(lsn - wal.start)} of {total}"))
         if self._has_all_commits(history, reading):

@@ -36,6 +36,7 @@ class Kind(StrEnum):
         return self in _OF_ROWS
 
 
+PART_KINDS = frozenset({Kind.DROPPED_CONSTRAINT, Kind.DROPPED_INDEX, Kind.DROPPED_TRIGGER, Kind.DROPPED_VIEW})
 _OF_ROWS = frozenset({Kind.TRUNCATED, Kind.DELETED, Kind.UPDATED, Kind.INSERTED})
 
 

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import chain
 
 from haop.backup.changes import frameworks, names
 from haop.backup.changes.model import FEW_ROWS, Query
-from haop.backup.changes.names import SHARED, NameList, SystemCatalog
+from haop.backup.changes.names import SHARED, Entry, NameList, SystemCatalog
 from haop.backup.changes.system_catalogs import precedes
 from haop.backup.choice import WalRun
 from haop.backup.repository import History
@@ -32,6 +33,23 @@ def lists_from(lists: Sequence[NameList], history: History, lowest: int, positio
     whole = names.merged(own[: index + 1])
     first = replace(own[index], position=max(position, own[index].position), is_whole=True, entries=whole)
     return position, [first, *own[index + 1 :]]
+
+
+def unproven_relations(lists: Sequence[NameList], history: History, lowest: int) -> list[Entry]:
+    """Return the relations of the snapshots of names that the WAL from `lowest` on does not connect to.
+
+    These are the last one before that WAL, and those that were ahead of the standby at a failover.
+    """
+    earlier: list[NameList] = []
+    ahead: dict[int, list[Entry]] = {}  # by timeline
+    for each in lists:
+        if not history.has(each.timeline, Lsn(each.position)):
+            if history.end_of(each.timeline):
+                ahead.setdefault(each.timeline, each.entries)
+        elif each.checked < lowest:
+            earlier.append(each)
+    entries = chain(names.merged(earlier), *ahead.values())
+    return [each for each in entries if each.catalog is SystemCatalog.CLASS]
 
 
 def with_open_transactions(service: BackupService, wal: WalRun, position: int, size: int) -> WalRun:

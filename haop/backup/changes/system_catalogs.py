@@ -73,6 +73,7 @@ class DatabaseCatalogs:
         self.entries: dict[tuple[int, int], list[tuple[int, Entry]]] = {}  # by catalog and OID
         self._kinds: dict[int, str] = {}
         self._versions: dict[tuple[int, str], _Version] = {}
+        self._supposed: dict[tuple[int, str], Entry] = {}
         self._rewrites: dict[int, list[int]] = defaultdict(list)
         self._removed_files: set[int] = set()
         self._uncertain: list[tuple[int, int, Row, Collection[int] | None]] = []
@@ -125,6 +126,21 @@ class DatabaseCatalogs:
         if versions[0] and versions[0].xmax is None and entry.catalog_file not in self._removed_files:
             self.entries.setdefault((entry.catalog, entry.oid), []).append((position, entry))
             self.last_use[entry.oid] = position
+
+    def suppose(self, entry: Entry) -> None:
+        """Keep a relation of a snapshot that may be outdated, until the WAL confirms it."""
+        self._supposed[entry.catalog_file, entry.versions[0][0]] = entry
+
+    def confirm(self, record: Record, locked: Collection[int], position: int) -> None:
+        """Learn a supposed relation if a commit has locked it, and changes its row of pg_class at the supposed ctid."""
+        entry = self._supposed.pop((record.number, record.old), None)
+        if (
+            entry
+            and record.action != "insert"
+            and entry.oid in locked
+            and (entry.catalog, entry.oid) not in self.entries
+        ):
+            self.learn(entry, position - 1)
 
     def _identify(self, entry: Entry, ctid: str, xmin: int) -> _Version | None:
         key = entry.catalog_file, ctid

@@ -35,12 +35,13 @@ def changes(
 ) -> None:
     """Find a mistake: list the commits that dropped, deleted or overwrote data.
 
-    These are the transactions that dropped or truncated a table, dropped a database, changed a table's columns, or
-    deleted or updated many rows: 1,000, or half of the table and at least 10. haop reads them from the archived WAL,
-    so this also works if the cluster is down, or lost.
+    These are the transactions that dropped a database, table, view, constraint, index or trigger, truncated a table,
+    changed its columns, reversed a migration, or deleted or updated many rows: 1,000, or half of the table and at least
+    10. haop reads them from the archived WAL, so this also works if the cluster is down, or lost.
 
-    The column Commit is for --before of haop restore and haop copy. Times are in this machine's zone. A table has the
-    name that it had just before the commit, or a number if that name was not recorded.
+    Commits within a few seconds are one entry, and --json has each of them. Below an entry are the commands that take
+    it back. The column Commit has its first commit, for --before of haop restore and haop copy. Times are in this
+    machine's zone. A table has the name that it had just before the commit, or a number if that name was not recorded.
 
     \b
     Exit codes: 0 listed, 1 failed, 2 refused, 3 listed, but some WAL of the period could not be read.

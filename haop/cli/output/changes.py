@@ -8,12 +8,26 @@ from datetime import UTC, datetime
 from functools import lru_cache, partial
 from itertools import chain, islice
 
-from haop.backup.changes.model import FEW_ROWS, MANY_ROWS, Change, Kind, Listing, Query, TableName, Unread
+from haop.backup.changes.bursts import DEFINITION_PAUSE, Burst, Entries, Routine
+from haop.backup.changes.model import (
+    FEW_ROWS,
+    MANY_ROWS,
+    PART_KINDS,
+    Change,
+    Kind,
+    Listing,
+    Query,
+    TableName,
+    Transaction,
+    Unread,
+)
 from haop.backup.changes.shortlist import is_small
+from haop.backup.changes.ways_back import Means, Way, ways_back
 from haop.backup.identifiers import format_table_name, quoted
 from haop.backup.repository import local_time
 from haop.cli.json_output import Encoded
 from haop.cli.output import Document, Part, Result, verbatim
+from haop.cli.output.change_texts import database_name, describe, describe_routine
 from haop.cli.output.console import warn
 from haop.cli.screen import wrapped_for
 from haop.model.text import one_line
@@ -21,24 +35,23 @@ from haop.model.wrapping import display_width
 from haop.system.clock import SYSTEM_CLOCK
 
 _BATCH = 1000
-_VERBS = {
-    Kind.DROPPED: "dropped",
-    Kind.DROPPED_CHUNKS: "dropped chunks of",
-    Kind.TRUNCATED: "truncated",
-    Kind.COLUMNS_CHANGED: "changed the columns of",
-    Kind.DELETED: "deleted",
-    Kind.UPDATED: "updated",
-    Kind.INSERTED: "inserted",
-    Kind.DROPPED_CONSTRAINT: "dropped a constraint of",
-    Kind.DROPPED_INDEX: "dropped an index of",
-    Kind.DROPPED_TRIGGER: "dropped a trigger of",
-    Kind.DROPPED_VIEW: "dropped the view",
+_FEW_ENTRIES = 10  # up to so many, those of single rows have their command, too
+_WHOLE_CLUSTER = "to take the whole cluster back, which removes all later writes"
+_PURPOSES = {
+    Means.UNDO: "to undo the changes of rows, and keep all later work",
+    Means.DROPPED_TABLES: "to bring back what was dropped",
+    Means.EARLIER_TABLES: "to get the earlier data, in a new schema",
+    Means.CLUSTER_FOR_RESET: f"most tables were created again; {_WHOLE_CLUSTER}",
+    Means.CLUSTER_FOR_MIGRATION: f"the migration has also altered tables that remain; {_WHOLE_CLUSTER}",
+    Means.CLUSTER_FOR_DATABASE: "to plan taking the whole cluster back, which removes all later writes",
+    Means.COPY_FOR_DATABASE: "to get the dropped database in a new cluster beside this one",
+    Means.COPY_FOR_NAMES: "to get the earlier data with their names, in a new cluster",
+    Means.COPY_FOR_DEFINITIONS: "to look up the dropped definitions in a new cluster, and create them again here",
 }
 NUMBER_NOTE = (
     "a number stands for a name that haop has not recorded, as in the WAL of an earlier haop, or because the name "
     "existed only briefly; such a change may be of any table"
 )
-_table_name = lru_cache(maxsize=4096)(format_table_name)
 
 
 def listed(query: Query, listing: Listing, default_database: str, haop: str) -> Result:
@@ -47,33 +60,16 @@ def listed(query: Query, listing: Listing, default_database: str, haop: str) -> 
     `default_database` is that of `haop restore --table` without --database; `haop` begins a printed command.
     """
     is_complete = all(period.is_before_archive for period in listing.unread)
-    text = _text(query, listing, default_database, haop)
+    text = _Screen(query, listing, default_database, haop).parts()
     return Result(text, partial(_document, query, listing), 0 if is_complete else 3)
 
 
-def table(changes: Iterable[Change], *, numbered: bool = False) -> Iterator[str]:
-    """Yield the heading, and a line for each change.
-
-    A line with the date precedes each day, unless all are of today.
-    """
-    rest = iter(changes)
-    first = [*islice(rest, _BATCH)]
-    if not first:
-        return
-    commit_width = max(10, *(len(str(each.commit)) for each in first))
-    database_width = min(20, max(8, *(display_width(_database(each.database, each.database_oid, 0)) for each in first)))
-    margin = "     " if numbered else " "
-    yield f"{margin}{'Commit':{commit_width}}  Time       {'Database':{database_width}}  What"
-    shown_day, _ = _day_and_time(int(SYSTEM_CLOCK.now().timestamp()))
-    for number, change in enumerate(chain(first, rest), 1):
-        day, time = _day_and_time(int(change.time.timestamp()))
-        if day != shown_day:
-            shown_day = day
-            yield day
-        if numbered:
-            margin = f"{number:3}  "
-        database = _database(change.database, change.database_oid, database_width)
-        yield f"{margin}{str(change.commit).ljust(commit_width)}  {time}   {database}  {_what(change)}"
+def numbered(changes: Sequence[Change]) -> Iterator[str]:
+    """Yield the heading, and a numbered line for each change."""
+    table = _Table(changes, margin=5)
+    yield table.heading
+    for number, change in enumerate(changes, 1):
+        yield from table.lines(change, [*describe([change])], label=f"{number:3}")
 
 
 def lacks_name(change: Change) -> bool:
@@ -102,46 +98,125 @@ def warn_of_closed(database: str, role: str) -> None:
     )
 
 
-class _Seen:
-    """Notes what the lines below the table need, while the changes pass."""
+class _Table:
+    """Lays out the entries. A line with the date precedes each day, unless all are of today."""
 
-    def __init__(self, *, prefers_names: bool) -> None:
-        self._prefers_names = prefers_names  # a number may be another table than the one that was asked for
-        self.has_numbers = False
-        self.suspect: list[Change] = []  # the changes of the last commit among the likeliest mistakes
+    def __init__(self, sample: Sequence[Change], *, margin: int = 1, has_bursts: bool = False) -> None:
+        databases = (database_name(each.database, each.database_oid) for each in sample)
+        self._margin = margin
+        self._commit = max(10, *(len(str(each.commit)) + len("..") * has_bursts for each in sample))
+        self._database = min(20, max(8, *map(display_width, databases)))
+        self._day, _ = _day_and_time(int(SYSTEM_CLOCK.now().timestamp()))
+        self.heading = self._line("", "Commit", "Time", "Database", "What")
 
-    def watch(self, changes: Iterable[Change]) -> Iterator[Change]:
-        """Yield the changes as they are, and note the likeliest mistake and whether a name is missing."""
-        best = (False, False, False)
-        of_commit: list[Change] = []
-        for change in changes:
-            if of_commit and (change.time != of_commit[0].time or change.commit != of_commit[0].commit):
-                of_commit = []
-            of_commit.append(change)
-            is_number = lacks_name(change)
-            self.has_numbers |= is_number
-            if (rank := (not change.undone, self._prefers_names and not is_number, not is_small(change))) >= best:
-                best, self.suspect = rank, of_commit
-            yield change
+    def lines(
+        self, first: Change, texts: Sequence[str], *, last: Transaction | None = None, label: str = ""
+    ) -> Iterator[str]:
+        """Yield the lines of an entry. The first has its first commit, and the second the `last` of a burst."""
+        day, time = _day_and_time(int(first.time.timestamp()))
+        if day != self._day:
+            self._day = day
+            yield day
+        yield self._line(label, str(first.commit), time, database_name(first.database, first.database_oid), texts[0])
+        for index, text in enumerate(texts[1:]):
+            if last and not index:
+                yield self._line("", f"..{last.commit}", _day_and_time(int(last.time.timestamp()))[1], "", text)
+            else:
+                yield self._line("", "", "", "", text)
+
+    def _line(self, label: str, commit: str, time: str, database: str, text: str) -> str:
+        return f"{label:{self._margin}}{commit:{self._commit}}  {time:9}  {_padded(database, self._database)}  {text}"
 
 
-def _text(query: Query, listing: Listing, default_database: str, haop: str) -> Iterator[Part]:
-    seen = _Seen(prefers_names=bool(query.tables))
-    lines = table(seen.watch(listing.changes))
-    while batch := [*islice(lines, _BATCH)]:
-        yield verbatim(wrapped_for(sys.stdout, "\n".join(batch)))
-    if seen.suspect:
-        yield ""
-    else:
-        yield from _nothing_found(query, listing.unread)
-    for period in listing.unread:
-        yield _unread(period) if period.is_before_archive else partial(warn_of_unread, period)
-    if seen.has_numbers:
-        yield f"{NUMBER_NOTE}; if you know the name, restore it as usual"
-    if seen.suspect:
-        for purpose, arguments in _next_steps(seen.suspect, query, default_database):
-            yield f"{purpose}:"
-            yield verbatim(f"  {haop} {arguments}")
+class _Screen:
+    """Prints each entry with its own commands: haop cannot know which one was the mistake."""
+
+    def __init__(self, query: Query, listing: Listing, default_database: str, haop: str) -> None:
+        self._query, self._listing, self._default_database, self._haop = query, listing, default_database, haop
+        self._has_numbers = self._lacks_commands = False
+
+    def parts(self) -> Iterator[Part]:
+        entries = Entries(self._listing.changes, each_write=bool(self._query.tables))
+        lines, has_entries = self._lines(iter(entries)), False
+        while batch := [*islice(lines, _BATCH)]:
+            has_entries = True
+            yield verbatim("\n".join(batch))
+        notes = [*self._notes(entries.routines.values())]
+        if not (has_entries or entries.routines):
+            yield from _nothing_found(self._query, self._listing.unread)
+        elif notes and has_entries:
+            yield ""
+        yield from notes
+
+    def _lines(self, bursts: Iterator[Burst]) -> Iterator[str]:
+        if not (sample := [*islice(bursts, _BATCH)]):
+            return
+        table = _Table([each.first.changes[0] for each in sample], has_bursts=any(each.commits > 1 for each in sample))
+        yield table.heading
+        has_commands = False
+        for burst in chain(sample, bursts):
+            if has_commands:
+                yield ""
+            changes = burst.changes
+            self._has_numbers |= any(map(lacks_name, changes))
+            texts = [*describe(_without_setup(burst))]
+            if burst.commits > 1:
+                texts.append(f"in {burst.commits:,} commits")
+            for line in table.lines(changes[0], texts, last=burst.last if burst.commits > 1 else None):
+                yield wrapped_for(sys.stdout, line)
+            if len(sample) > _FEW_ENTRIES and not burst.is_structural and all(map(is_small, changes)):
+                self._lacks_commands, has_commands = True, False
+                continue
+            commands = [*self._commands(burst)]
+            has_commands = bool(commands)
+            yield from commands
+
+    def _commands(self, burst: Burst) -> Iterator[str]:
+        present = self._listing.present_tables.get(burst.first.changes[0].database_oid, {})
+        ways = [*ways_back(burst, present, self._query.tables)]
+        if ways and burst.is_structural and burst.first.time - self._query.since < DEFINITION_PAUSE:
+            yield wrapped_for(sys.stdout, "   this may have begun earlier; to be sure, give an earlier --since")
+        for index, way in enumerate(ways):
+            then = "then, " if index and way.means is Means.UNDO else ""
+            yield wrapped_for(sys.stdout, f"   {then}{_PURPOSES[way.means]}:")
+            yield f"     {self._haop} {self._arguments(burst, way)}"
+
+    def _arguments(self, burst: Burst, way: Way) -> str:
+        first, last = burst.first.commit, burst.last.commit
+        tables = table_options(way.tables, burst.first.database or "", self._default_database) if way.tables else ""
+        match way.means:
+            case Means.UNDO:
+                commits = first if first == last else f"{first}..{last}"
+                return f"restore --undo {commits} {tables}".rstrip()
+            case Means.DROPPED_TABLES | Means.EARLIER_TABLES:
+                return f"restore {tables} --before {first}"
+            case Means.CLUSTER_FOR_RESET | Means.CLUSTER_FOR_MIGRATION:
+                return f"restore --before {first}"
+            case Means.CLUSTER_FOR_DATABASE:
+                return f"restore --before {first} --dry-run"
+        return f"copy ../before-{first.lsn.position:x} --before {first}"
+
+    def _notes(self, routines: Iterable[Routine]) -> Iterator[Part]:
+        for routine in routines:
+            last = routine.last
+            self._has_numbers |= lacks_name(last)
+            yield f"left out as routine: {describe_routine(routine)}, the last {last.commit}; to list them:"
+            options = table_options([last.table], last.database, "") if last.table and last.database else "--json"
+            since = self._query.since.astimezone().isoformat(timespec="seconds")
+            yield verbatim(f"  {self._haop} backup changes {options} --since {since}")
+        for period in self._listing.unread:
+            yield _unread(period) if period.is_before_archive else partial(warn_of_unread, period)
+        if self._has_numbers:
+            yield f"{NUMBER_NOTE}; if you know the name, restore it as usual"
+        if self._lacks_commands:
+            yield "to undo one of the other commits, and keep all later work:"
+            yield verbatim(f"  {self._haop} restore --undo COMMIT")
+
+
+def _without_setup(burst: Burst) -> list[Change]:
+    """Return the changes of a burst, without those that define or fill a table that the burst itself has created."""
+    setup = {Kind.COLUMNS_CHANGED, Kind.INSERTED, *PART_KINDS}
+    return [each for each in burst.changes if burst.existed_before(each) or each.kind not in setup]
 
 
 def _nothing_found(query: Query, unread: Sequence[Unread]) -> Iterator[str]:
@@ -157,47 +232,8 @@ def _nothing_found(query: Query, unread: Sequence[Unread]) -> Iterator[str]:
         yield "to look further back, give an earlier time or a greater age with --since"
 
 
-def _next_steps(changes: Sequence[Change], query: Query, default_database: str) -> Iterator[tuple[str, str]]:
-    """Yield the purpose and the arguments of each way back to the state before one commit."""
-    first = changes[0]
-    before = f"--before {first.commit}"
-    copy = f"copy ../before-{first.commit.lsn.position:x} {before}"
-    tables = dict.fromkeys(each.table for each in changes if each.table) or query.tables
-    if first.kind is Kind.DROPPED_DATABASE:
-        yield "to plan taking the whole cluster back, which removes all later writes", f"restore {before} --dry-run"
-        yield "to get the dropped database in a new cluster beside this one", copy
-    elif tables and first.database:
-        options = table_options(tables, first.database, default_database)
-        yield "to get the data from before a commit, in a new schema", f"restore {options} {before}"
-    else:
-        yield "to get the data from before a commit, with their names, in a new cluster", copy
-
-
-def _what(change: Change) -> str:
-    if change.kind is Kind.DROPPED_DATABASE:
-        text = f"dropped database {_database(change.database, change.database_oid, 0)}"
-    elif change.rows is None:
-        text = f"{_VERBS[change.kind]} {_subject(change)}"
-    else:
-        rows = "1 row" if change.rows == 1 else f"{change.rows:,} rows"
-        text = f"{_VERBS[change.kind]} {rows} of {_subject(change)}"
-    return f"{text} (undone by a restore)" if change.undone else text
-
-
-def _subject(change: Change) -> str:
-    if change.table:
-        return _table_name(change.table)
-    text = "a table"
-    if change.oid:
-        text = f"table OID {change.oid}"
-    elif change.filenode:
-        text = f"table in file {change.filenode}"
-    return f"{text} (earlier {_table_name(change.earlier_name)})" if change.earlier_name else text
-
-
 @lru_cache(maxsize=256)
-def _database(name: str | None, oid: int, width: int) -> str:
-    text = one_line(name) if name else f"OID {oid}"
+def _padded(text: str, width: int) -> str:
     return text + " " * (width - display_width(text))
 
 

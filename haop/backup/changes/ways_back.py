@@ -1,0 +1,103 @@
+"""Chooses the commands that take a burst of commits back. Pure."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from haop.backup.changes import frameworks
+from haop.backup.changes.bursts import Burst
+from haop.backup.changes.model import PART_KINDS, Change, Kind, TableName
+
+# The move back of a dropped table creates the foreign keys and the views that referred to it.
+_RETURN_WITH_A_TABLE = {Kind.DROPPED_CONSTRAINT, Kind.DROPPED_VIEW}
+
+
+class Means(Enum):
+    UNDO = auto()
+    DROPPED_TABLES = auto()
+    EARLIER_TABLES = auto()
+    CLUSTER_FOR_RESET = auto()
+    CLUSTER_FOR_MIGRATION = auto()
+    CLUSTER_FOR_DATABASE = auto()
+    COPY_FOR_DATABASE = auto()
+    COPY_FOR_NAMES = auto()
+    COPY_FOR_DEFINITIONS = auto()
+
+
+class Way(NamedTuple):
+    means: Means
+    tables: Sequence[TableName] = ()  # of an undo: none for all
+
+
+def ways_back(burst: Burst, present: Mapping[TableName, int], asked: Sequence[TableName]) -> Iterator[Way]:
+    """Yield the ways to the state before a burst, in the order in which to run them.
+
+    `present` has the OIDs of the tables that its database has today; `asked` are the names of --table.
+    """
+    changes = [each for each in burst.changes if burst.existed_before(each)]
+    if not changes or changes[0].undone:
+        return
+    if changes[0].kind is Kind.DROPPED_DATABASE:
+        yield from (Way(Means.CLUSTER_FOR_DATABASE), Way(Means.COPY_FOR_DATABASE))
+        return
+    damage = _Damage(burst, changes)
+    replaced = [each for each in damage.dropped if each.table and present.get(each.table, each.oid) != each.oid]
+    if len(replaced) > 1 and 2 * len(replaced) >= len(present):
+        yield Way(Means.CLUSTER_FOR_RESET)
+    elif damage.dropped and damage.has_reversed_migration and (damage.altered or damage.lost_parts):
+        yield Way(Means.CLUSTER_FOR_MIGRATION)
+    else:
+        yield from damage.restores(asked)
+        # If the migration's tables or columns do not simply return, its record must not either.
+        yield from damage.undo(with_migrations=not (replaced or damage.altered or damage.lost_parts))
+        if damage.lost_parts:
+            yield Way(Means.COPY_FOR_DEFINITIONS)
+
+
+class _Damage:
+    """Sorts the changes of a burst by what takes them back."""
+
+    def __init__(self, burst: Burst, changes: Sequence[Change]) -> None:
+        self._burst = burst
+        self.dropped = [each for each in changes if each.kind is Kind.DROPPED]
+        gone = {each.oid for each in self.dropped if each.oid}
+        rest = [each for each in changes if each.oid not in gone and each.kind is not Kind.DROPPED]
+        self.altered = [each for each in rest if each.kind is Kind.COLUMNS_CHANGED]
+        returning = _RETURN_WITH_A_TABLE if self.dropped else set()
+        self.lost_parts = [each for each in rest if each.kind in PART_KINDS and each.kind not in returning]
+        written = [each for each in rest if each.kind.is_of_rows and each.kind is not Kind.INSERTED]
+        self.has_reversed_migration = any(map(_is_migration_record, written))
+        reshaped = {each.oid for each in self.altered}
+        self._undoable = [each for each in written if each.oid and each.oid not in reshaped]
+        self._to_compare = [
+            *(each for each in rest if each.kind is Kind.DROPPED_CHUNKS),
+            *(each for each in self.altered if not each.columns or each.columns.dropped or each.columns.altered),
+            *(each for each in written if each not in self._undoable),
+        ]
+
+    def restores(self, asked: Sequence[TableName]) -> Iterator[Way]:
+        """Yield the restore of the tables that an undo cannot mend, and a copy if one of them has no name."""
+        needed = [*self.dropped, *self._to_compare]
+        names = self._names(needed) or (asked if needed else ())
+        has_database = self._burst.first.database is not None
+        if names and has_database:
+            yield Way(Means.EARLIER_TABLES if self._to_compare else Means.DROPPED_TABLES, names)
+        if needed and not (has_database and (asked or all(map(self._burst.name_before, needed)))):
+            yield Way(Means.COPY_FOR_NAMES)
+
+    def undo(self, *, with_migrations: bool) -> Iterator[Way]:
+        """Yield the undo of the whole burst if that only changed rows, else of the tables that kept their columns."""
+        burst = self._burst
+        if all(each.kind.is_of_rows and each.oid and burst.existed_before(each) for each in burst.changes):
+            yield Way(Means.UNDO)
+            return
+        tables = self._names(each for each in self._undoable if with_migrations or not _is_migration_record(each))
+        if tables and burst.first.database:
+            yield Way(Means.UNDO, tables)
+
+    def _names(self, changes: Iterable[Change]) -> list[TableName]:
+        return [*dict.fromkeys(filter(None, map(self._burst.name_before, changes)))]
+
+
+def _is_migration_record(change: Change) -> bool:
+    return bool(change.table and frameworks.has_migrations(change.table[1]))
