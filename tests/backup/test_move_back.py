@@ -272,8 +272,8 @@ def test_failure_changes_nothing_and_violated_keys_are_named(shop: Database) -> 
         CREATE TABLE visits_1 PARTITION OF visits DEFAULT"""
     )
     before = shop.dump()
-    printed = shop.restore("SELECT", "--table", "users")
-    assert "copy the rows that you need into public.users" in printed
+    printed = shop.haop("-C", "shop", "restore", "--latest", "-d", shop.name, "--table", "users").stdout
+    assert ("Next, to replace public.users, run DROP TABLE" in printed, "not restored" in printed) == (True, False)
     assert "the name is taken" in shop.move_back(printed, code=1)
     shop.create("DROP TABLE users CASCADE; CREATE TABLE names ()")
     dropped = shop.dump()
@@ -290,11 +290,39 @@ def test_failure_changes_nothing_and_violated_keys_are_named(shop: Database) -> 
     assert shop.dump() == before
 
 
+def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database) -> None:
+    shop.create("CREATE TABLE goods (id int PRIMARY KEY, price int); CREATE TABLE notes (good int REFERENCES goods)")
+    for mistake, table, step, end in (
+        ("DELETE FROM goods", "goods", "undo the commit", "haop -C shop backup changes --table public.goods"),
+        ("DELETE FROM notes", "notes", "to replace public.notes", ".sql"),
+        ("ALTER TABLE goods DROP price", "goods", "add these columns again", ": public.goods.price"),
+        ("ALTER TABLE goods ADD cost int", "goods", "copy the values", "into public.goods."),
+        ("DROP TABLE goods CASCADE; CREATE TABLE goods (id int PRIMARY KEY)", "goods", "to replace", ".sql"),
+    ):
+        printed = shop.restore(mistake, "--table", table)
+        (line,) = re.findall("Next.*", printed)
+        assert line.startswith(f"Next, {step}"), printed
+        assert end in printed.splitlines()[-1]
+        assert not re.search("not restored|SET SCHEMA", printed), printed
+
+
+def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shop: Database) -> None:
+    tables = "CREATE TABLE users (id int PRIMARY KEY); CREATE TABLE posts (author int REFERENCES users)"
+    shop.create(f"{tables}; CREATE TABLE tags (id int)")
+    printed = shop.restore(f"DROP TABLE users, posts, tags; {tables}", "--schema", "public")
+    assert re.search("stay in restored_.* taken: public.(posts, public.users|users, public.posts)", printed)
+    assert ("Created again since the target" in printed, "not restored" in printed) == (True, False)
+    assert "moved back: public.tags" in shop.move_back(printed)
+
+    shop.sql("DROP TABLE public.users, public.posts")
+    assert "Run the same haop restore again" in shop.move_back(printed, code=1)
+
+
 def test_move_by_hand_is_completed_without_stalling_writes(shop: Database) -> None:
     shop.create("CREATE TABLE teams (id serial PRIMARY KEY); CREATE TABLE players (team int REFERENCES teams)")
     before = shop.dump()
     printed = shop.restore("DROP TABLE players", "--table", "players")
-    shop.create(re.findall("move it back: +(.*)", printed)[0])
+    shop.create(f"ALTER TABLE {printed.partition(' ')[0]} SET SCHEMA public")
     login = shop.cluster.accounts.application
     with ThreadPoolExecutor() as pool, support.connect(shop.cluster, "db1", login) as link, link.transaction():
         link.execute("INSERT INTO public.teams DEFAULT VALUES")

@@ -122,12 +122,6 @@ def restore(cluster: Cluster, haop: Haop, point: str, *options: str) -> str:
     return done.out
 
 
-def printed_sql(out: str) -> str:
-    """The SQL that haop printed: move the tables back, then drop the new schemas."""
-    (move,), (drop,) = re.findall("ALTER TABLE .*;", out), re.findall("DROP SCHEMA .*;", out)
-    return f"{move} {drop}"
-
-
 def move_back(cluster: Cluster, haop: Haop, out: str) -> None:
     """Run the command that a restore has printed last."""
     words = shlex.split(out.splitlines()[-1])
@@ -305,7 +299,7 @@ def test_table_is_restored_with_definition_and_dependencies(shared: Cluster, hao
     assert "today's are used: sequence public.live_numbers, type public.kept\n" in out
     assert "not restored" not in out
     assert query(shared, "SELECT to_regproc('plain'), to_regproc('tools.least_allowed')") == [(None, None)]
-    as_application(shared, printed_sql(out))
+    move_back(shared, haop, out)
     assert (as_application(shared, DEFINITION), as_application(shared, rows)) == before
     added = "INSERT INTO events (at) VALUES (150) RETURNING id > 300, n > 300, a >= 1300, b, c > 300, g, k = 'a'::kept"
     assert as_application(shared, added) == [(True, True, True, 9001, True, 300, True)]
@@ -360,7 +354,7 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
         "SECURITY DEFINER: said.who",
         "triggers: lazy on said.files",
     }
-    as_application(shared, printed_sql(out))
+    move_back(shared, haop, out)
     assert as_application(shared, "SELECT id FROM said.files ORDER BY 1") == [(1,), (2,)]
     rights = "SELECT prosecdef, has_function_privilege('guest', oid, 'EXECUTE') FROM pg_proc WHERE proname = 'who'"
     assert query(shared, rights) == [(False, False)]
@@ -399,7 +393,7 @@ def test_schema_of_another_database_is_restored_with_its_owner(shared: Cluster, 
     assert (".entries has 2 rows" in out, "rows of unlogged tables: books.scratch" in out) == (True, True)
     with pytest.raises(psycopg.errors.InsufficientPrivilege):
         as_application(shared, f"TABLE {out.split('.')[0]}.entries", other)
-    query(shared, printed_sql(out), other)
+    move_back(shared, haop, out)
     found = """SELECT books.added(books.id_of(e)), (TABLE books.total), (SELECT count(*) FROM books.seen),
         nextval('books.numbers'), '(1)'::books.unused::text FROM books.entries AS e"""
     assert query(shared, found, other) == [(3, 2, 2, 71, "(1)")]

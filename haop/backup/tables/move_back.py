@@ -70,7 +70,10 @@ def plan(
 
 def _left_out(manifest: Manifest, moves: Moves, choice: StepChoice, owner: str) -> dict[str, list[str]]:
     missing = {(kind, name) for kind, names in load.left_out(manifest, owner).items() for name in names}
-    missing -= {(step.kind, step.name) for step in choice.chosen}
+    # The live tables beside those that stay behind have their own keys, triggers and grants.
+    behind = {each.key for each in moves.left_behind}
+    untouched = choice.dependents(each.key for each in manifest.objects if each.unit in behind)
+    missing -= {(step.kind, step.name) for step in (*choice.chosen, *untouched)}
     missing |= {(step.kind, step.name) for step in choice.impossible if step.kind and step.name}
     for schema in manifest.homes:
         if schema.name in moves.new_schemas and schema.owner != owner:

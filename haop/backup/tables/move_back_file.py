@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 
 from haop.backup.tables.load import checksum_query
-from haop.backup.tables.manifest import RELATIONS, Step
+from haop.backup.tables.manifest import RELATIONS, Item, Step
 from haop.backup.tables.move_back import MoveBack
 from haop.backup.tables.spelling import keep_varchar_lists
 from haop.model.settings import session_settings
@@ -28,7 +28,6 @@ def render(plan: MoveBack, checksum: str, major: int) -> str:
     `checksum` is that of the definitions at the end of the load.
     """
     moves = plan.moves
-    relations = [each for each in moves.subjects if each.kind in RELATIONS]
     fields = {
         "summary": "\n".join(_summary(plan)),
         "settings": "\n".join(_settings(plan, major)),
@@ -40,7 +39,8 @@ def render(plan: MoveBack, checksum: str, major: int) -> str:
         "owner": identifier(plan.owner),
         "loader": literal(plan.loader),
         "subjects": literal(", ".join(each.former_name for each in moves.subjects)),
-        "relations": ", ".join(literal(f"{identifier(each.home)}.{identifier(each.name)}") for each in relations),
+        "relations": _names(moves.subjects),
+        "left_behind": _names(moves.left_behind),
         "labels": ",\n        ".join(literal(step.label) for step in plan.steps if step.label),
         "change_of_owner": _block(2, _change_of_owner(plan, checksum, major)),
         "moves": _block(3, map(_execute, moves.statements)),
@@ -50,6 +50,12 @@ def render(plan: MoveBack, checksum: str, major: int) -> str:
         "grants": _block(2, _grants(plan)),
     }
     return query("backup/tables/move_back").format(quote=dollar_quote("".join(fields.values()), "body"), **fields)
+
+
+def _names(items: Iterable[Item]) -> str:
+    """Return the former names of the relations among `items`, as a list of SQL strings."""
+    relations = (each for each in items if each.kind in RELATIONS)
+    return ", ".join(literal(f"{identifier(each.home)}.{identifier(each.name)}") for each in relations)
 
 
 def _summary(plan: MoveBack) -> Iterator[str]:

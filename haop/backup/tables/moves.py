@@ -23,6 +23,7 @@ class Moves:
     renamed: Mapping[int, str]  # by key: descriptions of the objects whose names are taken in the live database
     stuck: Sequence[str]  # operators whose names are taken: they cannot be renamed
     staying: Sequence[Item] = ()  # the requested objects that must not take the place of their originals
+    left_behind: Sequence[Item] = ()  # the requested objects that do not move, because their names are taken
 
 
 def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names, owner: str) -> Moves:
@@ -53,7 +54,9 @@ def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names:
     dependencies = [each for each in objects if not each.asked and each.unit not in barred]
     units = _closure([each.unit for each in (*subjects, *dependencies)], needed) if subjects or not staying else set()
     moving = [each for each in objects if each.unit in units]
-    return replace(_Mover(names, owner, replaced=set() if gone else existing).run(subjects, moving), staying=staying)
+    left_behind = [each for each in asked if each.unit not in units and each.key not in barred]
+    moves = _Mover(names, owner, replaced=set() if gone else existing).run(subjects, moving)
+    return replace(moves, staying=staying, left_behind=left_behind)
 
 
 class _Mover:
@@ -77,11 +80,6 @@ class _Mover:
         sql_names = {each.key: self._object(each, each.name) for each in moving}
         for each in sorted(moving, key=lambda each: (not each.follows, not _is_type(each), each.kind != "TABLE")):
             self._move(each)
-        tables = [each for each in moving if each.kind == "TABLE"]
-        if tables and not self._statements[0].startswith("ALTER TABLE"):
-            # Scripts find the line by its first words. This statement changes nothing.
-            table = self._name(tables[0].schema, tables[0].name)
-            self._statements.insert(0, f"ALTER TABLE {table} OWNER TO {self._name(self._owner)};")
         return Moves(
             subjects=subjects,
             are_gone=not self._replaced,

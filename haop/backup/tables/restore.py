@@ -10,11 +10,12 @@ from haop.backup.identifiers import quoted
 from haop.backup.records import TABLE_RESTORES
 from haop.backup.recovery import Recovery
 from haop.backup.service import NotAtTarget
-from haop.backup.tables import load, move_back, move_back_file
+from haop.backup.tables import load, move_back, move_back_file, originals
 from haop.backup.tables.load import Loaded, Loader
 from haop.backup.tables.manifest import Item, Manifest, TableDump, has_database, live_names, script_arguments
 from haop.backup.tables.move_back import MoveBack
 from haop.backup.tables.moves import Moves, plan_moves
+from haop.backup.tables.originals import Original
 from haop.backup.tables.selection import TableSelection
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
@@ -41,7 +42,9 @@ class RestoredTables:
     tables: Sequence[tuple[Item, int]]  # with the number of rows; those of partitions and children included
     owner: str
     left_out: Mapping[str, Sequence[str]]  # of the tables in the new schema
-    moves: Moves  # by hand, as `owner`
+    moves: Moves
+    originals: Sequence[Original]
+    is_latest: bool  # the target is the latest state, as for a damaged table: there is no commit to undo
     move_back: MoveBack | None  # None: no requested object needs to move, or can
     file: Path  # has the move back
 
@@ -98,7 +101,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
     """
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
     endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
-    spec = cluster.project.spec
+    spec, is_latest = cluster.project.spec, not (recovery.route.time or recovery.route.lsn)
     role = _declared_role(spec, selection)
     login, session = _login(cluster, selection.database, role or spec.owner), settings.session_settings(spec.postgres)
     with connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
@@ -122,7 +125,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
             loaded = load.load_dump(endpoint, loader, dump)
         record_names(cluster)  # else `haop backup changes` might list the drop of the new schema as a mistake
         with _advising_to_drop(dump.manifest), connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
-            restored = _finish(cluster, link, selection, dump.manifest, loaded)
+            restored = _finish(cluster, link, selection, dump.manifest, loaded, is_latest=is_latest)
         rows = sum(count for table, count in restored.tables if table.whole)
         outcome.detail = f"{selection} of {selection.database} into {new}, {rows} rows"
     return restored
@@ -161,7 +164,13 @@ def _advising_to_drop(manifest: Manifest) -> Iterator[None]:
 
 
 def _finish(
-    cluster: Cluster, link: BoundedConnection, selection: TableSelection, manifest: Manifest, loaded: Loaded
+    cluster: Cluster,
+    link: BoundedConnection,
+    selection: TableSelection,
+    manifest: Manifest,
+    loaded: Loaded,
+    *,
+    is_latest: bool,
 ) -> RestoredTables:
     """Prepare the objects for being moved back, write the file that does it, and build the result."""
     owner = loaded.owner
@@ -177,4 +186,5 @@ def _finish(
         private_files.ensure_folder(file.parent)
         private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
     tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.listed]
-    return RestoredTables(manifest, tables, owner, load.left_out(manifest, owner), moves, plan, file)
+    live = [*originals.find(link, manifest.objects)]
+    return RestoredTables(manifest, tables, owner, load.left_out(manifest, owner), moves, live, is_latest, plan, file)

@@ -1,7 +1,7 @@
 """Chooses the steps that complete the moved objects: keys, triggers, views, grants and the like. Pure."""
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from haop.backup.tables.manifest import Manifest, Need, Step
 from haop.backup.tables.moves import Moves
@@ -58,6 +58,17 @@ class StepChoice:
         for step in steps:
             if step.key in self._lost:
                 self._add(step)
+
+    def dependents(self, keys: Iterable[int]) -> list[Step]:
+        """Return the steps for the objects and properties that would be dropped with these objects."""
+        found, seen, waiting = [], set[int](), list(keys)
+        while waiting:
+            for step in self._caused[waiting.pop()]:
+                found.append(step)
+                if step.label and step.key and step.key not in seen:
+                    seen.add(step.key)
+                    waiting.append(step.key)
+        return found
 
     def _find_lost(self, back: Sequence[int], *, is_still_to_drop: bool) -> set[int]:
         """Return the keys of the objects that went, or will go, with the dropped ones."""

@@ -1,14 +1,18 @@
 """The results of `haop restore`, `copy` and `up --from-backup`."""
 
+import shlex
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from haop.backup.identifiers import quoted
 from haop.backup.recovery import Recovery
-from haop.backup.tables.command import psql_command
+from haop.backup.tables.command import folder_option, psql_command
 from haop.backup.tables.manifest import Item
+from haop.backup.tables.originals import Original
 from haop.backup.tables.restore import RestoredTables
 from haop.backup.tables.selection import TableSelection
 from haop.cli.output import Part, Result, styled
+from haop.cli.output.changes import table_options
 from haop.cli.output.cluster import started
 from haop.cli.output.console import warn
 from haop.cluster import Cluster
@@ -17,6 +21,7 @@ from haop.operations.status import Assessment
 from haop.project import Project
 
 _NAMES_SHOWN = 20
+_TABLES_LISTED = 3
 _KINDS_SHOWN = ("dependent views", "foreign keys", "grants", "policies", "triggers")
 
 
@@ -48,18 +53,18 @@ def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery
 
 
 def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> Result:
-    """Return what was restored, what was left out, and the SQL to move it back by hand."""
+    """Return what was restored, what was left out, and what will remain to clean up."""
     lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
     if selection.database != spec.database or selection.role:
         lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
     lines += _contents(restored)
     if len({table.owner for table, _ in restored.tables if table.asked}) > 1 and not selection.role:
         lines.append("  to keep their owners, triggers and grants, restore each owner's tables separately")
-    return Result([*lines, *_by_hand(restored)])
+    return Result([*lines, *_remains(restored)])
 
 
 def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> Result:
-    """Return the last lines of a table restore, which say how to move the tables or their rows back.
+    """Return the last lines of a table restore, which end with the one next step.
 
     The exit code is 3 if a requested table lacks rows.
     """
@@ -68,42 +73,70 @@ def next_step(project: Project, selection: TableSelection, restored: RestoredTab
         for table, _ in restored.tables
         if table.asked and table.gaps
     ]
-    lines = [*warnings, *_staying(restored.moves.staying), *_moving(project, selection, restored)]
+    lines = [*warnings, "", *_not_moving(restored), *_next(project, selection, restored)]
     return Result(lines, exit_code=3 if warnings else 0)
 
 
-def _staying(items: Sequence[Item]) -> Iterator[Part]:
-    for each in items:
-        yield ""
+def _not_moving(restored: RestoredTables) -> Iterator[str]:
+    for each in restored.moves.staying:
         if each.kind != "TABLE":
             yield f"{each.former_name} does not move back with the copy of its table; if it is gone, create it again."
-            continue
-        if each.managed_as:
+        elif each.managed_as:
             yield f"{each.former_name} was a {each.managed_as}; its copy is a plain table, and cannot replace it."
             yield f"If {each.former_name} is gone, first create it again, as your migrations do."
-        yield styled(f"Next, copy the rows that you need into {each.former_name}.", "bold")
+        else:
+            yield f"{each.former_name} does not move back, because its copy lacks rows or needs a table that does."
+    if behind := restored.moves.left_behind:
+        yield f"These stay in {restored.manifest.schemas[0]}, because their names are taken: {_former_names(behind)}."
+        if new := [each.copy for each in restored.originals if not each.is_same]:
+            yield f"Created again since the target: {_former_names(new)}. To replace them, drop them and restore again."
 
 
-def _moving(project: Project, selection: TableSelection, restored: RestoredTables) -> list[Part]:
+def _next(project: Project, selection: TableSelection, restored: RestoredTables) -> list[Part]:
     if not (plan := restored.move_back):
-        return []
-    subjects = _abbreviate([each.former_name for each in plan.moves.subjects], limit=3)
-    is_one = len(plan.moves.subjects) == 1
-    command = f"  {psql_command(project, selection.database, plan, restored.file)}"
-    if not plan.moves.are_gone:
-        exists = "exists" if is_one else "exist"
-        copy = f"Next, copy the rows that you need into {subjects}, which still {exists}."
-        replace = "To replace instead, and lose the later rows: DROP TABLE ... CASCADE, then"
-        return ["", styled(copy, "bold"), replace, command]
-    if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in plan.steps)]:
-        subjects += f" with {'its' if is_one else 'their'} {', '.join(kinds)}"
-    return ["", f"Next, bring back {subjects}:", styled(command, "bold")]
+        tables = [each for each in restored.moves.staying if each.kind == "TABLE"]
+        return [styled(f"Next, copy the rows that you need into {_former_names(tables)}.", "bold")] if tables else []
+    subjects, is_one = _former_names(plan.moves.subjects, limit=3), len(plan.moves.subjects) == 1
+    command = styled(f"  {psql_command(project, selection.database, plan, restored.file)}", "bold")
+    if plan.moves.are_gone:
+        if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in plan.steps)]:
+            subjects += f" with {'its' if is_one else 'their'} {', '.join(kinds)}"
+        return [f"Next, bring back {subjects}:", command]
+    originals = restored.originals
+    if originals and not restored.is_latest and all(each.is_same for each in originals):
+        if lost := [f"{each.copy.former_name}.{quoted(name)}" for each in originals for name in each.lost_columns]:
+            advice = "Next, add these columns again or correct their types, and copy their values by the primary key"
+            return [styled(f"{advice}: {_abbreviate(lost)}", "bold")]
+        if wider := [each.copy for each in originals if each.has_more_columns]:
+            return [
+                f"With new columns, so an undo is not possible: {_former_names(wider)}.",
+                styled(f"Next, copy the values that you need into {subjects}.", "bold"),
+            ]
+        if all(each.has_key for each in originals):
+            return [
+                f"{subjects} still {'exists' if is_one else 'exist'}, so the copy is only for comparison.",
+                "Next, undo the commit that changed the rows, which keeps all later work. The list has the command:",
+                styled(f"  {_listing_command(project, selection)}", "bold"),
+            ]
+    return [*_why_replace(originals), f"Next, to replace {subjects}, run DROP TABLE ... CASCADE, and then:", command]
+
+
+def _why_replace(originals: Sequence[Original]) -> Iterator[str]:
+    if new := [each.copy for each in originals if not each.is_same]:
+        yield f"Created again since the target, so an undo is not possible: {_former_names(new)}."
+    elif keyless := [each.copy for each in originals if not each.has_key]:
+        yield f"Without a primary key, so an undo is not possible: {_former_names(keyless)}."
+    yield "A replaced table loses its later rows. If its ids were used again, restore the referring tables with it."
+
+
+def _listing_command(project: Project, selection: TableSelection) -> str:
+    tables = selection.tables if len(selection.tables) <= _TABLES_LISTED else ()
+    options = table_options(tables, selection.database, project.spec.database)
+    return f"{shlex.join(['haop', *folder_option(project)])} backup changes {options}".rstrip()
 
 
 def _contents(restored: RestoredTables) -> list[str]:
-    manifest, left_out = restored.manifest, restored.left_out
-    if restored.move_back and restored.moves.are_gone:
-        left_out = restored.move_back.left_out
+    manifest, left_out = restored.manifest, (restored.move_back or restored).left_out
     others = [each for each in manifest.objects if each.whole and not (each.kind == "TABLE" and each.asked)]
     words = {"ROUTINE": "function"}
     lists = {
@@ -118,25 +151,26 @@ def _contents(restored: RestoredTables) -> list[str]:
     return [f"  {title}: {_abbreviate(names)}" for title, names in lists.items() if names]
 
 
-def _by_hand(restored: RestoredTables) -> list[str]:
+def _remains(restored: RestoredTables) -> list[str]:
     moves, schemas = restored.moves, ", ".join(restored.manifest.schemas)
     lines = []
-    if moves.statements:
-        subjects = _abbreviate([f"{each.home}.{each.name}" for each in moves.subjects], limit=3)
-        words = "is gone, move it" if len(moves.subjects) == 1 else "are gone, move them"
-        lines.append('  go on at "Next" below; this SQL omits foreign keys, triggers and grants:')
-        lines.append(f"  if {subjects} {words} back:   {' '.join(moves.statements)}")
     if moves.renamed:
-        lines.append(f"  that line renames, because the names are taken: {_abbreviate([*moves.renamed.values()])}")
+        lines.append(f"  the move back renames, because the names are taken: {_abbreviate([*moves.renamed.values()])}")
     if moves.stuck:
         lines.append(
-            f"  after that move, keep {schemas}: it has operators whose names are taken: {_abbreviate(moves.stuck)}"
+            f"  after the move back, keep {schemas}: it has operators whose names are taken: {_abbreviate(moves.stuck)}"
         )
     if (role := restored.owner) in restored.manifest.schemas:
         statements = f"REASSIGN OWNED BY {role} TO <role>; DROP OWNED BY {role}; DROP ROLE {role};"
         lines.append(f"  {role} is a new role without login; to choose the owner:  {statements}")
         lines.append("  choose the owner only after you have moved the tables back")
-    return [*lines, f"  when you have what you need:  DROP SCHEMA {schemas} CASCADE;"]
+    if moves.staying or moves.left_behind or not (restored.move_back and moves.are_gone):  # else the move empties it
+        lines.append(f"  when you no longer need the copy:  DROP SCHEMA {schemas} CASCADE;")
+    return lines
+
+
+def _former_names(items: Sequence[Item], limit: int = _NAMES_SHOWN) -> str:
+    return _abbreviate([each.former_name for each in items], limit)
 
 
 def _abbreviate(names: Sequence[str], limit: int = _NAMES_SHOWN) -> str:

@@ -77,7 +77,13 @@ DECLARE
             AND NOT EXISTS (SELECT FROM pg_depend WHERE (refclassid, refobjid) = (n.tableoid, n.oid)));
     place text;
     taken text;
+    -- These existed at the restore, so this file does not move their copies.
+    dropped_since text := (SELECT string_agg(each, ', ') FROM unnest(ARRAY[{left_behind}]::text[]) AS each WHERE to_regclass(each) IS NULL);
 BEGIN
+    IF dropped_since IS NOT NULL THEN
+        RAISE 'this file cannot move back what was dropped after the restore, so nothing was changed: %', dropped_since
+            USING HINT = 'Run the same haop restore again, and then the command that it prints.';
+    END IF;
     FOR attempt IN 1..{attempts} LOOP
     BEGIN
         place := (pg_identify_object({address}, 0)).schema;

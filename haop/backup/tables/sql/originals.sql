@@ -1,0 +1,15 @@
+-- Compares a restored table with the live table of its former name; no row if there is none. PostgreSQL 14 and later.
+SELECT live.oid = %(oid)s::oid AS is_same,
+    EXISTS (SELECT FROM pg_constraint WHERE conrelid = live.oid AND contype = 'p') AS has_key,
+    ARRAY(
+        SELECT attname::text FROM pg_attribute AS earlier
+        WHERE attrelid = copy.oid AND attnum > 0 AND NOT attisdropped AND NOT EXISTS (
+            SELECT FROM pg_attribute
+            WHERE (attrelid, attname, atttypid, atttypmod) = (live.oid, earlier.attname, earlier.atttypid, earlier.atttypmod))
+        ORDER BY attnum
+    ) AS lost_columns,
+    (SELECT count(*) FILTER (WHERE attrelid = live.oid) > count(*) FILTER (WHERE attrelid = copy.oid)
+        FROM pg_attribute WHERE attrelid IN (live.oid, copy.oid) AND attnum > 0 AND NOT attisdropped) AS has_more_columns
+FROM pg_class AS live JOIN pg_namespace AS home ON home.oid = live.relnamespace,
+    pg_class AS copy JOIN pg_namespace AS new ON new.oid = copy.relnamespace
+WHERE (home.nspname, live.relname, new.nspname, copy.relname) = (%(home)s::name, %(name)s::name, %(schema)s::name, %(name)s::name)
