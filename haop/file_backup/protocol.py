@@ -95,7 +95,15 @@ class Repair:
 
 @dataclass(frozen=True, slots=True)
 class ListSnapshots:
-    """List the snapshots, the oldest first."""
+    """List the snapshots, and read the manifest that a restore will probably need. The result is `Listing`."""
+
+    time: float | None  # of the restore's target; None: unknown, or the latest state
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    snapshots: tuple[Snapshot, ...]  # the oldest first
+    manifests: Mapping[str, Manifest]  # by the snapshot's ID
 
 
 @dataclass(frozen=True, slots=True)

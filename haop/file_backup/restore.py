@@ -4,6 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import datetime
 from pathlib import Path
 
 from haop.application import data_mounts
@@ -16,7 +17,7 @@ from haop.file_backup.choice import Choice
 from haop.file_backup.jobs import FileRepository
 from haop.file_backup.manifest import Manifest, Mount
 from haop.file_backup.mounts import operator_ids
-from haop.file_backup.protocol import ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
+from haop.file_backup.protocol import Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
 from haop.guard import config as guard
 from haop.system.progress import Progress
 
@@ -41,14 +42,17 @@ class Place:
         return str(Path(self.location).parent) if self.mount.is_file else self.location
 
 
-def list_snapshots(repository: FileRepository, progress: Progress) -> list[Snapshot]:
-    """Return the repository's snapshots, the oldest first."""
+def list_snapshots(repository: FileRepository, time: datetime | None, progress: Progress) -> Listing:
+    """List the repository's snapshots for a restore. `time` is that of its target, if the target is a time."""
     jobs.provide_image(progress)
     with progress.step("list the snapshots of the files") as report:
-        return repository.run(ListSnapshots(), list[Snapshot], report)
+        return repository.run(ListSnapshots(time.timestamp() if time else None), Listing, report)
 
 
-def read_manifest(repository: FileRepository, snapshot: Snapshot, progress: Progress) -> Manifest:
+def read_manifest(repository: FileRepository, listing: Listing, snapshot: Snapshot, progress: Progress) -> Manifest:
+    """Return a snapshot's manifest; from the listing, if that has it."""
+    if snapshot.id in listing.manifests:
+        return listing.manifests[snapshot.id]
     with progress.step("read the snapshot's list of mounts") as report:
         return repository.run(ReadManifest(snapshot.id), Manifest, report)
 

@@ -66,7 +66,8 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
     if not (application and Archive.name in cluster.project.spec.sidecars):
         raise _no_snapshot_error()
     repository = repository_of(cluster)
-    if not (snapshots := choice.of_cluster(restore.list_snapshots(repository, progress), repository.cluster_id, None)):
+    listing = restore.list_snapshots(repository, target.time, progress)
+    if not (snapshots := choice.of_cluster(listing.snapshots, repository.cluster_id, None)):
         raise _no_snapshot_error()
     if target.time and not int(snapshots[0].began) <= target.time.timestamp() <= now.timestamp():
         hint = f"the snapshots are from {choice.moment(snapshots[0].began)} to {choice.moment(snapshots[-1].began)}"
@@ -75,7 +76,7 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
     if (target.lsn or target.before) and (at := Recovery.plan_for_running(cluster, target, progress).choice.commit):
         target = Target(time=at)
     chosen = choice.for_target(snapshots, target, backups, now)
-    manifest = restore.read_manifest(repository, chosen.snapshot, progress)
+    manifest = restore.read_manifest(repository, listing, chosen.snapshot, progress)
     site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
     place, only = _find(text, base, restore.places(manifest, site))
     other_name = name_beside(Path(place.location, only).name, f"{now.astimezone():%Y%m%d-%H%M%S}")

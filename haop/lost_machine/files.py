@@ -130,11 +130,11 @@ def find(stored: StoredProject, request: Request, operator: Operator) -> StoredF
         if not (spec or StoreClient(access).run(*as_of(request.store_time), "has_files").strip()):
             return None
         cluster_id = env_file.values(stored.text(ENV)).get(ID_KEY)
-        snapshots = choice.of_cluster(restore.list_snapshots(repository, operator), cluster_id, lineage.restored_at)
-        if snapshots:
+        listing = restore.list_snapshots(repository, request.target.time, operator)
+        if snapshots := choice.of_cluster(listing.snapshots, cluster_id, lineage.restored_at):
             end = lineage.last_write or SYSTEM_CLOCK.now()
             chosen = choice.for_target(snapshots, request.target, lineage.repository, end)
-            manifest = restore.read_manifest(repository, chosen.snapshot, operator)
+            manifest = restore.read_manifest(repository, listing, chosen.snapshot, operator)
             return StoredFiles(repository, chosen, manifest, is_latest=request.target == Target())
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error

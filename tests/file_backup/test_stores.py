@@ -45,8 +45,9 @@ class Files:
         return self.repository.run(job, Taken, print, read_only={self.mount.location: self.mount.path})
 
     def restored(self):
-        newest, site = restore.list_snapshots(self.repository, NO_PROGRESS)[-1], self.folder.with_name("new")
-        manifest = restore.read_manifest(self.repository, newest, NO_PROGRESS)
+        listing, site = restore.list_snapshots(self.repository, None, NO_PROGRESS), self.folder.with_name("new")
+        newest = listing.snapshots[-1]
+        manifest = listing.manifests[newest.id]
         places = restore.places(manifest, ComposeLocation(str(site), "new"))
         restore.run(self.repository, Choice(newest), manifest, places, NO_PROGRESS)
         return described(site / "data")

@@ -16,7 +16,7 @@ from haop.file_backup.worker.restic import Restic
 from haop.state.record import converted
 
 _READING: dict[type, Callable[[Restic, Any], object]] = {
-    protocol.ListSnapshots: lambda restic, _: restic.snapshots(),
+    protocol.ListSnapshots: restore.list_snapshots,
     protocol.ReadManifest: restore.read_manifest,
     protocol.Restore: restore.run,
     protocol.Check: maintenance.check,

@@ -11,13 +11,14 @@ import re
 import shutil
 import stat
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.errors import HaopError
 from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import MANIFEST, Manifest, sqlite_copy_path
-from haop.file_backup.protocol import STAGING, WORK, Placement, ReadManifest, Restore, RestoredFiles
+from haop.file_backup.protocol import STAGING, WORK, Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles
 from haop.file_backup.worker import additions
 from haop.file_backup.worker.inventory import SQLITE_JOURNALS
 from haop.file_backup.worker.restic import Restic, literal
@@ -25,6 +26,15 @@ from haop.state.record import converted
 from haop.system import programs
 
 _OF_COMPOSE = re.compile(r"/(\.env[^/]*|[^/]*\.(env|ya?ml))")
+
+
+def list_snapshots(restic: Restic, job: ListSnapshots) -> Listing:
+    """List the snapshots, with the manifest of the last one before the target: that spares a further container."""
+    snapshots, manifests = restic.snapshots(), {}
+    if earlier := [each.id for each in snapshots if job.time is None or each.ended <= job.time]:
+        with suppress(HaopError):  # the restore may choose another snapshot, which is not damaged
+            manifests[earlier[-1]] = read_manifest(restic, ReadManifest(earlier[-1]))
+    return Listing(tuple(snapshots), manifests)
 
 
 def read_manifest(restic: Restic, job: ReadManifest) -> Manifest:
