@@ -1,4 +1,4 @@
-"""Containers that work on users' files at a low priority. They belong to a cluster, but not to its Compose file."""
+"""Containers that work on users' files. They belong to a cluster, but not to its Compose file."""
 
 import io
 import tarfile
@@ -39,6 +39,7 @@ class Worker:
     hostname: str | None = None
     environment: Mapping[str, str] = field(default_factory=dict)
     version: str = ""  # a worker that has one is restarted by Docker
+    is_urgent: bool = False  # any other runs at a low priority
 
 
 def create(containers: Containers, worker: Worker) -> None:
@@ -65,7 +66,7 @@ def new_container(containers: Containers, worker: Worker, *, removes_itself: boo
         "cap_drop": ["ALL"],
         "cap_add": [*worker.capabilities],
         "security_opt": ["no-new-privileges:true", "label=disable"],  # a new label would lock the application out
-        "cpu_shares": _CPU_SHARES,
+        "cpu_shares": None if worker.is_urgent else _CPU_SHARES,
         "restart_policy": {"Name": "unless-stopped" if worker.version else "no"},
         "log_config": LogConfig(type="json-file", config={"max-size": "1m"}),
     }
@@ -78,7 +79,7 @@ def new_container(containers: Containers, worker: Worker, *, removes_itself: boo
         _VERSION: worker.version,
     }
     settings: dict[str, Any] = {"name": worker.name, "user": "0", "environment": dict(worker.environment)}
-    argv = (*_LOW_PRIORITY, *worker.argv)
+    argv = worker.argv if worker.is_urgent else (*_LOW_PRIORITY, *worker.argv)
     return temporary.create(
         containers.client, worker.image, argv, host, labels=labels, hostname=worker.hostname, **settings
     )

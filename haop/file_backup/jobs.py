@@ -1,10 +1,10 @@
-"""Runs one job of restic in a temporary container, so that nothing holds memory or a volume between jobs."""
+"""Runs the jobs of restic in temporary containers, so that nothing holds memory or a volume between jobs."""
 
 import json
 import os
 import secrets
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,10 +13,21 @@ from typing import Any, TypeVar
 from haop.backup.config import Offsite
 from haop.docker import compose, file_jobs, file_workers
 from haop.docker.containers import IDENTITY, Containers
+from haop.docker.file_jobs import RunningWorker
 from haop.docker.volumes import INTERNAL
 from haop.errors import HaopError
 from haop.file_backup.manifest import ROOT
-from haop.file_backup.protocol import BACKUPS, CACHE, JOB_FILE, WORK, ListSnapshots, ReadManifest, Restore, Store
+from haop.file_backup.protocol import (
+    BACKUPS,
+    CACHE,
+    JOB_FILE,
+    JOB_MARK,
+    WORK,
+    ListSnapshots,
+    ReadManifest,
+    Restore,
+    Store,
+)
 from haop.guard import config as guard
 from haop.model.text import one_line, shortened
 from haop.state.record import converted
@@ -64,26 +75,31 @@ class FileRepository:
         Raises:
             HaopError: the job has failed.
         """
-        docker, answer = Containers(self.cluster, self.cluster_id), dict[str, Any]()
-        request = {"kind": type(job).__name__, "job": job, "store": self.store}
-        files = {
-            JOB_FILE: json.dumps(request, default=asdict).encode(),
-            package.ARCHIVE: _code(),
-        }
+        with ExitStack() as stack:
+            running = self.start(stack, job, report, read_only=read_only or {}, writable=writable or {})
+            return _result(running, result, report)
 
-        def receive(line: bytes) -> None:
-            with suppress(ValueError):  # a kill has cut the line short
-                answer.update(json.loads(line))
-            if "progress" in answer:
-                report(answer.pop("progress"))
+    def start(
+        self,
+        stack: ExitStack,
+        job: Any,
+        report: Callable[[str], None],
+        *,
+        read_only: Mapping[str, str],
+        writable: Mapping[str, str],
+        is_shared: bool = False,
+    ) -> RunningWorker:
+        """Start a container with a job. The stack removes the container."""
+        docker = Containers(self.cluster, self.cluster_id)
+        stack.enter_context(closing(docker.client))
+        worker = self._worker(docker, job, {**read_only}, {**writable})
+        files = {package.ARCHIVE: _code(), **self.request(job, is_shared=is_shared)}
+        return stack.enter_context(file_jobs.running(docker, worker, WORK, files, report))
 
-        with closing(docker.client):
-            worker = self._worker(docker, job, {**(read_only or {})}, {**(writable or {})})
-            last_error = file_jobs.run(docker, worker, WORK, files, receive=receive, report=report)
-        if "result" not in answer:
-            reason = answer.get("error") or last_error or "its container was killed, or ran out of memory"
-            raise HaopError(shortened(one_line(reason)), hint="haop explain file-backup-failed")
-        return converted(answer["result"], result)
+    def request(self, job: Any, *, is_shared: bool) -> dict[str, bytes]:
+        """Return the files that give a container a job. One that `is_shared` then waits for the next job."""
+        request = {"kind": type(job).__name__, "job": job, "store": self.store, "is_shared": is_shared}
+        return {JOB_FILE: json.dumps(request, default=asdict).encode(), JOB_MARK: b""}
 
     def _worker(
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
@@ -94,7 +110,7 @@ class FileRepository:
             file_workers.ensure_volume(docker, cache, {IDENTITY: self.cluster_id, INTERNAL: "true"})
             writable[cache] = CACHE
         else:
-            name = f"{self.cluster}-file-{'restore' if isinstance(job, Restore) else secrets.token_hex(4)}"
+            name = f"{self.cluster}-file-{'restore' if writable else secrets.token_hex(4)}"
         network = "none"
         if self.store:  # that of the offsite service
             network = self.cluster if docker.have_networks(self.cluster) else "bridge"
@@ -114,8 +130,55 @@ class FileRepository:
             required=[self.folder] if self.folder else [],
             scratch=(WORK, ROOT),
             hostname=self.cluster_id,
+            is_urgent=is_reading,  # the operator waits for a restore
             environment={"PYTHONPATH": f"{WORK}/{package.ARCHIVE}", "LC_ALL": "C.UTF-8", **guard.time_scale()},
         )
+
+
+class SharedContainer:
+    """Runs the jobs of one restore in one container: Docker takes longer to start one than restic to list snapshots.
+
+    A container's mounts are fixed, so the caller predicts them. A job that needs others gets its own container.
+    """
+
+    def __init__(self, repository: FileRepository, writable: Mapping[str, str]) -> None:
+        self._repository, self._writable = repository, writable
+        self._stack = ExitStack()
+        self._running: RunningWorker | None = None
+
+    def run(
+        self, job: Any, result: type[T], report: Callable[[str], None], *, writable: Mapping[str, str] | None = None
+    ) -> T:
+        """Run a job that does not write to the repository, as `FileRepository.run` does."""
+        if not self._writable or (writable and writable != self._writable):
+            self.close()
+            return self._repository.run(job, result, report, writable=writable)
+        if self._running:
+            self._running.put(self._repository.request(job, is_shared=True))
+        else:
+            self._running = self._repository.start(
+                self._stack, job, report, read_only={}, writable=self._writable, is_shared=True
+            )
+        return _result(self._running, result, report)
+
+    def close(self) -> None:
+        """Remove the container."""
+        self._running = None
+        self._stack.close()
+
+
+def _result(running: RunningWorker, kind: type[T], report: Callable[[str], None]) -> T:
+    """Wait for the end of a container's job, and return its result."""
+    answer = dict[str, Any]()
+    for line in running.lines:
+        with suppress(ValueError):  # a kill has cut the line short
+            answer.update(json.loads(line))
+        if "progress" in answer:
+            report(answer.pop("progress"))
+        if "result" in answer:
+            return converted(answer["result"], kind)
+    reason = answer.get("error") or running.last_error or "its container was killed, or ran out of memory"
+    raise HaopError(shortened(one_line(reason)), hint="haop explain file-backup-failed")
 
 
 def _code() -> bytes:

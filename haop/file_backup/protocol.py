@@ -1,6 +1,7 @@
 """The jobs of the container that runs restic, and their results. Both sides always have the same code.
 
 The container reads its job from a file. Each line that it prints is JSON, with "progress", "result" or "error".
+A container that is shared then waits for a further job.
 """
 
 from collections.abc import Mapping
@@ -9,7 +10,7 @@ from dataclasses import dataclass, field
 from haop.file_backup.manifest import Manifest
 
 WORK = "/work"  # a volume that is deleted with the container
-JOB_FILE = "job.json"
+JOB_FILE, JOB_MARK = "job.json", "job.complete"  # the mark is written after the file
 CACHE, BACKUPS = "/cache", "/backups"  # mount points
 STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
 # The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.

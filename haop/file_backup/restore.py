@@ -14,12 +14,14 @@ from haop.docker import file_workers
 from haop.docker.containers import Containers
 from haop.file_backup import jobs
 from haop.file_backup.choice import Choice
-from haop.file_backup.jobs import FileRepository
+from haop.file_backup.jobs import FileRepository, SharedContainer
 from haop.file_backup.manifest import Manifest, Mount
 from haop.file_backup.mounts import operator_ids
 from haop.file_backup.protocol import Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
 from haop.guard import config as guard
 from haop.system.progress import Progress
+
+Reader = FileRepository | SharedContainer
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,14 +44,14 @@ class Place:
         return str(Path(self.location).parent) if self.mount.is_file else self.location
 
 
-def list_snapshots(repository: FileRepository, time: datetime | None, progress: Progress) -> Listing:
+def list_snapshots(repository: Reader, time: datetime | None, progress: Progress) -> Listing:
     """List the repository's snapshots for a restore. `time` is that of its target, if the target is a time."""
     jobs.provide_image(progress)
     with progress.step("list the snapshots of the files") as report:
         return repository.run(ListSnapshots(time.timestamp() if time else None), Listing, report)
 
 
-def read_manifest(repository: FileRepository, listing: Listing, snapshot: Snapshot, progress: Progress) -> Manifest:
+def read_manifest(repository: Reader, listing: Listing, snapshot: Snapshot, progress: Progress) -> Manifest:
     """Return a snapshot's manifest; from the listing, if that has it."""
     if snapshot.id in listing.manifests:
         return listing.manifests[snapshot.id]
@@ -74,8 +76,13 @@ def places(manifest: Manifest, site: ComposeLocation) -> list[Place]:
     return found
 
 
+def mount_points(targets: Sequence[Place]) -> dict[str, str]:
+    """Return the folders and volumes in which a restore writes, each with its path in the container."""
+    return {folder: f"/places/{number}" for number, folder in enumerate({each.folder for each in targets})}
+
+
 def run(
-    repository: FileRepository,
+    repository: Reader,
     chosen: Choice,
     manifest: Manifest,
     targets: Sequence[Place],
@@ -87,7 +94,7 @@ def run(
     """Restore the chosen files into their places. The result's paths are those of this machine."""
     for place in targets:
         _create(place)
-    folders = {folder: f"/places/{number}" for number, folder in enumerate({each.folder for each in targets})}
+    folders = mount_points(targets)
     user, group = operator_ids(Containers("", None))
     job = Restore(
         manifest=manifest,

@@ -1,6 +1,8 @@
 """`haop restore --path`: brings back one file or folder, beside the present one."""
 
 import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
@@ -17,13 +19,15 @@ from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.file_backup import choice, restore
 from haop.file_backup.choice import Choice
-from haop.file_backup.jobs import FileRepository
+from haop.file_backup.jobs import SharedContainer
 from haop.file_backup.manifest import Manifest
 from haop.file_backup.mounts import Application
+from haop.file_backup.records import SELECTION
 from haop.file_backup.restore import Place
 from haop.file_backup.task import repository_of
 from haop.guard import config as guard
 from haop.model.hint import Hint
+from haop.project.names import ID_KEY
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -35,7 +39,7 @@ class PathRestore:
     """A path, and the snapshot from which it comes."""
 
     text: str  # as the operator has written it
-    repository: FileRepository
+    container: SharedContainer
     chosen: Choice
     manifest: Manifest
     place: Place
@@ -46,7 +50,7 @@ class PathRestore:
     def run(self, progress: Progress) -> str:
         """Restore the path, and return where it is. Refuses a path that the snapshot lacks."""
         place = self.place
-        done = restore.run(self.repository, self.chosen, self.manifest, [place], progress)
+        done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
         if not done.found:
             hint = "check the path; for a deleted file, name a time at which it existed: --to-time"
             raise Refused(f"cannot restore {self}: it has no such path", hint=hint)
@@ -58,33 +62,30 @@ class PathRestore:
         return str(Path(place.location, inner))
 
 
-def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Progress) -> PathRestore:
-    """Find the snapshot and the place for a path that counts from `base`, or begins with a volume. Changes nothing."""
+@contextmanager
+def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Progress) -> Iterator[PathRestore]:
+    """Find the snapshot and the place for a path that counts from `base`, or begins with a volume. Changes nothing.
+
+    The plan can run during the block.
+    """
     if not text.strip():
         raise Refused("--path: no path is named", hint="for example: --path ./uploads/logo.png")
-    application, now = Application.of(cluster.project), SYSTEM_CLOCK.now()
+    application = Application.of(cluster.project)
     if not (application and Archive.name in cluster.project.spec.sidecars):
         raise _no_snapshot_error()
-    repository = repository_of(cluster)
-    listing = restore.list_snapshots(repository, target.time, progress)
-    if not (snapshots := choice.of_cluster(listing.snapshots, repository.cluster_id, None)):
-        raise _no_snapshot_error()
-    if target.time and not int(snapshots[0].began) <= target.time.timestamp() <= now.timestamp():
-        hint = f"the snapshots are from {choice.moment(snapshots[0].began)} to {choice.moment(snapshots[-1].began)}"
-        raise Refused(f"cannot restore files of {choice.moment(target.time.timestamp())}", hint=hint)
-    backups = Repository() if target.time or target == Target() else commands.contents(cluster)
-    if (target.lsn or target.before) and (at := Recovery.plan_for_running(cluster, target, progress).choice.commit):
-        target = Target(time=at)
-    chosen = choice.for_target(snapshots, target, backups, now)
-    manifest = restore.read_manifest(repository, listing, chosen.snapshot, progress)
     site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
-    place, only = _find(text, base, restore.places(manifest, site))
-    other_name = name_beside(Path(place.location, only).name, f"{now.astimezone():%Y%m%d-%H%M%S}")
-    if only:
-        place = replace(place, only=only, other_name=other_name)
-    elif _exists(place):
-        place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
-    return PathRestore(text, repository, chosen, manifest, place)
+    # For any other target haop first reads the database's backups, which may take longer than the container waits.
+    predicted = _present_place(cluster, text, base, site) if target.time or target == Target() else []
+    with closing(SharedContainer(repository_of(cluster), restore.mount_points(predicted))) as container:
+        chosen, manifest = _choose(cluster, container, target, progress)
+        place, only = _find(text, base, restore.places(manifest, site))
+        stamp = f"{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}"
+        other_name = name_beside(Path(place.location, only).name, stamp)
+        if only:
+            place = replace(place, only=only, other_name=other_name)
+        elif _exists(place):
+            place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
+        yield PathRestore(text, container, chosen, manifest, place)
 
 
 def name_beside(name: str, stamp: str) -> str:
@@ -95,6 +96,32 @@ def name_beside(name: str, stamp: str) -> str:
     """
     path = PurePosixPath(name)
     return f"{path.stem[:_LONGEST_STEM]}.restored-{stamp}{path.suffix[:8]}"
+
+
+def _present_place(cluster: Cluster, text: str, base: Path, site: ComposeLocation) -> list[Place]:
+    """Return the place that has the path among today's mounts, if it exists: Docker would create a missing one."""
+    with suppress(Refused):
+        if selection := SELECTION.read(cluster.project):
+            place, only = _find(text, base, restore.places(selection.manifest, site))
+            if only and (_exists(place) if place.is_volume else os.path.isdir(place.location)):  # noqa: PTH112 - it never raises
+                return [place]
+    return []
+
+
+def _choose(
+    cluster: Cluster, container: SharedContainer, target: Target, progress: Progress
+) -> tuple[Choice, Manifest]:
+    now, listing = SYSTEM_CLOCK.now(), restore.list_snapshots(container, target.time, progress)
+    if not (snapshots := choice.of_cluster(listing.snapshots, cluster.secrets.values[ID_KEY], None)):
+        raise _no_snapshot_error()
+    if target.time and not int(snapshots[0].began) <= target.time.timestamp() <= now.timestamp():
+        hint = f"the snapshots are from {choice.moment(snapshots[0].began)} to {choice.moment(snapshots[-1].began)}"
+        raise Refused(f"cannot restore files of {choice.moment(target.time.timestamp())}", hint=hint)
+    backups = Repository() if target.time or target == Target() else commands.contents(cluster)
+    if (target.lsn or target.before) and (at := Recovery.plan_for_running(cluster, target, progress).choice.commit):
+        target = Target(time=at)
+    chosen = choice.for_target(snapshots, target, backups, now)
+    return chosen, restore.read_manifest(container, listing, chosen.snapshot, progress)
 
 
 def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:

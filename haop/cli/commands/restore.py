@@ -295,8 +295,8 @@ def _restore_path(ctx: typer.Context, path: str, target: "Target", *, dry_run: b
     from haop.file_backup import single_path
     from haop.model.text import one_line
 
-    planned = single_path.plan(open_cluster(ctx), path, folder(ctx), target, Terminal())
-    show(one_line(f"plan: restore {planned}" if dry_run else f"restored {planned} as {planned.run(Terminal())}"))
+    with single_path.plan(open_cluster(ctx), path, folder(ctx), target, Terminal()) as planned:
+        show(one_line(f"plan: restore {planned}" if dry_run else f"restored {planned} as {planned.run(Terminal())}"))
     for remark in planned.chosen.remarks():
         Terminal().remark(f"note: {remark}")
 

@@ -1,4 +1,4 @@
-"""Runs the job of `protocol.py` that the container was given, and prints its result."""
+"""Runs the jobs of `protocol.py` that the container is given, and prints their results."""
 
 import json
 import os
@@ -14,7 +14,9 @@ from haop.file_backup import protocol
 from haop.file_backup.worker import backend, maintenance, restore, snapshot
 from haop.file_backup.worker.restic import Restic
 from haop.state.record import converted
+from haop.system.waiting import wait_until
 
+_IDLE_SECONDS = 60  # then the command that shares the container was killed
 _READING: dict[type, Callable[[Restic, Any], object]] = {
     protocol.ListSnapshots: restore.list_snapshots,
     protocol.ReadManifest: restore.read_manifest,
@@ -32,14 +34,26 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("its container was stopped"))  # restic then removes its lock
     Path(protocol.WORK).chmod(0o700)
     os.chdir(protocol.WORK)
-    request = json.loads(Path(protocol.JOB_FILE).read_bytes())
-    kind = getattr(protocol, request["kind"])
+    request = _next_request()
     store = converted(request["store"], protocol.Store) if request["store"] else None
     try:
-        restic = Restic(backend.connect(store, writes=kind in _WRITING), lambda text: _send(progress=text))
-        _send(result=(_READING | _WRITING)[kind](restic, converted(request["job"], kind)))
+        writes = getattr(protocol, request["kind"]) in _WRITING
+        restic = Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text))
+        while True:
+            kind = getattr(protocol, request["kind"])
+            _send(result=(_READING | _WRITING)[kind](restic, converted(request["job"], kind)))
+            if not request["is_shared"]:
+                return
+            request = _next_request()
     except (HaopError, OSError) as error:
         _send(error=str(error))
+
+
+def _next_request() -> Any:
+    mark = Path(protocol.WORK, protocol.JOB_MARK)
+    wait_until(mark.exists, deadline=_IDLE_SECONDS, pause=0.01, waiting_for="the next job")
+    mark.unlink()
+    return json.loads(Path(protocol.WORK, protocol.JOB_FILE).read_bytes())
 
 
 def _send(**message: object) -> None:

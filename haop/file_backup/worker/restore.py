@@ -18,7 +18,16 @@ from haop.application.mount_names import COMPOSE_FOLDER
 from haop.errors import HaopError
 from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import MANIFEST, Manifest, sqlite_copy_path
-from haop.file_backup.protocol import STAGING, WORK, Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles
+from haop.file_backup.protocol import (
+    STAGING,
+    WORK,
+    Listing,
+    ListSnapshots,
+    Placement,
+    ReadManifest,
+    Restore,
+    RestoredFiles,
+)
 from haop.file_backup.worker import additions
 from haop.file_backup.worker.inventory import SQLITE_JOURNALS
 from haop.file_backup.worker.restic import Restic, literal
