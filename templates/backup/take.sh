@@ -1,6 +1,6 @@
 # --- Base backups. A folder for each, with a compressed tar archive, its manifest, and the checksums of both; next to it
 # ID.info, and markers: ID.keep, ID.unusable (damaged), ID.left (a restore has abandoned its history). For the user's own server
-# also ID.settings, a digest of its settings.
+# also ID.settings, a digest of its settings and its rules for logins.
 
 lock_backups() {  # serialises changes of the backups; fails if the lock is held
     if [ "${HAOP_LOCKED:-}" ] || ! type flock >/dev/null 2>&1; then return; fi
@@ -128,9 +128,12 @@ due_backup() {
         END { print recent ? "changes" : "full" }'
 }
 
-settings_digest() {
+settings_digest() {  # prints a text that changes with the settings, and with the rules for logins
     query_primary "SELECT sha256(textsend(string_agg(concat(name, '=', reset_val, pending_restart), ' ' ORDER BY name)))
-        FROM pg_settings WHERE source = 'configuration file' OR pending_restart"
+        FROM pg_settings WHERE source = 'configuration file' OR pending_restart" || return 1
+    # `haop up` grants that function. A server without the grant must still get its backups.
+    query_primary "SELECT name, size, extract(epoch FROM modification)
+        FROM unnest('{pg_hba.conf,pg_ident.conf}'::text[]) AS name, pg_stat_file(name, true)" 2>/dev/null || true
 }
 
 # The settings of the user's own server are neither in the WAL nor in haop.toml, so only a backup takes them to the offsite

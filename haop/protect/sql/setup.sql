@@ -56,3 +56,9 @@ HAVING count(*) > 1 AND bool_or(setting = value AND sourcefile LIKE '%/postgresq
 SELECT format('COMMENT ON ROLE haop_roles IS %L',
     coalesce(shobj_description('haop_roles'::regrole, 'pg_authid'), '{}')::jsonb || :'settings') \gexec
 SELECT format('ALTER SYSTEM SET %I = %L', key, value) FROM json_each_text(:'settings') \gexec
+
+-- The backup service looks for edits of pg_hba.conf. This shows sizes and times in the data directory, no content.
+SELECT name AS monitor FROM json_to_recordset(current_setting('haop.roles')::json) AS roles (name text, attributes text)
+WHERE attributes = '' \gset
+\connect haop_maintenance
+GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO :"monitor";
