@@ -42,7 +42,7 @@ class FilesPlan:
         yield from (f"not backed up: {entry} ({mounts.EXCLUDED})" for entry in self.exclude)
         if files := [f"{name}/{path}" for name, each in self.sizes.items() for path in each.sqlite_files]:
             yield f"SQLite makes a consistent copy of: {abridged_list(files, len(files))}"
-        if names := [name for name in selection.databases if name in self.sizes]:
+        if names := [name for name, each in self.sizes.items() if each.has_database or name in selection.databases]:
             yield f"other databases are read while in use, and may be inconsistent: {', '.join(names)}"
 
 

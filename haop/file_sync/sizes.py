@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from haop.application import database_files
 from haop.application.mount_limits import is_below
 from haop.application.mount_names import excluded_in
 from haop.docker import temporary, volumes
@@ -19,11 +20,12 @@ _BLOCK = 4096
 # For BusyBox too: the nodes' image is the one that both machines have.
 # A sparse file counts with its blocks. Only a file of whole pages can be SQLite's, so few headers are read.
 _FUNCTION = r"""measure() {
-    if [ -L "$1" ] || { [ -e "$1" ] && [ ! -d "$1" ]; }; then echo 0 0 0; return; fi
-    nice find "$@" -type f -exec stat -c '%s %b %n' {} + 2>/dev/null | awk '
+    if [ -L "$1" ] || { [ -e "$1" ] && [ ! -d "$1" ]; }; then echo 0 0 0 0; return; fi
+    nice find "$@" -type f -exec stat -c '%s %b %n' {} + 2>/dev/null | awk -v markers="/($markers)\$" '
+        $0 ~ markers { databases = 1 }
         { n += $1 > 1048576 && $1 > $2 * 1024 ? $2 * 512 : $1 }
         $1 > 0 && $1 % 512 == 0 { sub(/^[0-9]+ [0-9]+ /, ""); print "file", $0 }
-        END { printf "sum %.0f %d 1\n", n, NR }' | while read -r kind rest; do
+        END { printf "sum %.0f %d 1 %d\n", n, NR, databases }' | while read -r kind rest; do
         if [ "$kind" = sum ]; then
             echo "$rest"
         elif [ -f "$rest" ] && head -c 15 -- "$rest" 2>/dev/null | grep -q 'SQLite format 3'; then
@@ -39,6 +41,7 @@ class Size:
     files: int = 0
     is_folder: bool = True
     sqlite_files: tuple[str, ...] = ()
+    has_database: bool = False  # another one than SQLite
 
     @property
     def on_disk(self) -> int:
@@ -50,7 +53,7 @@ def measure(synced: SyncedMounts, exclude: Collection[str], image: str) -> dict[
     """Return the size of each mount's synced files, by name. A missing mount is empty, and is not created."""
     client = Containers("", None).client
     found = {mount.name: Size() for mount in synced.places}
-    names, docker_mounts, script = [], [], [_FUNCTION]
+    names, docker_mounts, script = [], [], [f"markers={shlex.quote(database_files.MARKERS)}", _FUNCTION]
     for number, mount in enumerate(synced.places):
         exists = volumes.exists(client, mount.location) if mount.is_volume else _may_exist(mount.location)
         if not exists:
@@ -73,11 +76,12 @@ def measure(synced: SyncedMounts, exclude: Collection[str], image: str) -> dict[
     container = temporary.container(client, image, ("sh", "-c", "\n".join(script)), host, user="0")
     with translate_errors("measure the application's files"), container as created:
         code, output = temporary.run(client, created)
-    rows = re.findall(r"(?m)^((?:sqlite .*\n)*)(\d+) (\d+) ([01])$", output)
+    rows = re.findall(r"(?m)^((?:sqlite .*\n)*)(\d+) (\d+) ([01]) ([01])$", output)
     if code or len(rows) != len(names):
         raise HaopError(f"cannot measure the application's files: {output}", hint="to do without them: --no-files")
-    for name, (databases, size, files, is_folder) in zip(names, rows, strict=True):
-        found[name] = Size(int(size), int(files), is_folder == "1", tuple(re.findall("sqlite (.*)", databases)))
+    for name, (lines, size, files, is_folder, has_database) in zip(names, rows, strict=True):
+        sqlite_files = tuple(re.findall("sqlite (.*)", lines))
+        found[name] = Size(int(size), int(files), is_folder == "1", sqlite_files, has_database == "1")
     return found
 
 

@@ -7,12 +7,11 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from haop.application import database_files
+
 SQLITE_JOURNALS = ("-journal", "-wal", "-shm")
 _SQLITE_HEADER, _LEAST_PAGE = b"SQLite format 3\0", 512
-# A folder with such a file is that of PostgreSQL, MySQL, MongoDB, Redis, LMDB, LevelDB, Lucene or Bleve.
-_OF_DATABASE = re.compile(
-    r"PG_VERSION|ibdata1|WiredTiger|appendonly\.aof\.manifest|data\.mdb|MANIFEST-\d{6,}|segments_[0-9a-z]+|root\.bolt"
-)
+_OF_DATABASE = re.compile(database_files.MARKERS)
 
 
 @dataclass(slots=True)
