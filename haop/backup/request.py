@@ -4,11 +4,13 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from haop.backup import from_backup, restore, sequences
+from haop.backup.config import archive_with_files
 from haop.backup.recovery import Recovery
 from haop.backup.store import outdated_files
 from haop.cluster import Cluster
 from haop.cluster.feature import features
 from haop.errors import HaopError
+from haop.model.hint import Hint
 from haop.operations import placement, rejoin, up, up_steps
 from haop.operations.status import Assessment
 from haop.project import differences, locks
@@ -80,6 +82,12 @@ def up_from_backup(
     assessment = up.up(cluster, operator, operator.consent, prune=prune, accept_loss=request.accept_loss)
     if problem := origin.fetch_rest():
         operator.warn(problem, "they are still there: haop backup list --offsite")
+    if archive_with_files(cluster.project.spec.sidecars) and not request.is_for_store:
+        hint = (
+            "if they are lost too, get each folder or volume back before you start the application, with a time "
+            "before the loss: haop restore --path PATH --to-time TIME"
+        )
+        operator.warn("only the database is restored, and not the application's files", Hint(hint, "restore"))
     return cluster, assessment
 
 
