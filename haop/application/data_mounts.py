@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.application import mount_limits, path_origins
-from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject
+from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject, anonymous_name
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
@@ -114,7 +114,7 @@ def _undeclared_mounts(
         for mount in (each for each in container["Mounts"] if each["Type"] in {"bind", "volume"}):
             location = mount.get("Name") or os.path.realpath(mount["Source"])
             if is_anonymous(location):
-                yield f"{mount['Destination']} of {container['Labels'][SERVICE]}", location, Omission.ANONYMOUS
+                yield anonymous_name(mount["Destination"], container["Labels"][SERVICE]), location, Omission.ANONYMOUS
             elif container["State"] == "running" and location not in known and not is_file(location):
                 yield location, location, limits.why_not(location) or Omission.UNDECLARED
 

@@ -38,7 +38,7 @@ class DeclaredMount:
     @property
     def name(self) -> str:
         """The volume's key in the Compose file, or else the mount's source, or else "TARGET of SERVICE"."""
-        return self.key or self.source or f"{self.target} of {self.service}"
+        return self.key or self.source or anonymous_name(self.target, self.service)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +107,11 @@ def read(project: ComposeProject, database: str) -> DeclaredProject:
         services=others,
         database_image=compose_project.image_of(services.get(database, {})),
     )
+
+
+def anonymous_name(target: str, service: str) -> str:
+    """Return the name by which haop knows a service's anonymous volume."""
+    return f"{target} of {service}"
 
 
 def storage_of(driver: str | None, options: Mapping[str, str]) -> str | None:

@@ -40,7 +40,7 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
     if new := mounts.new_mounts(task.selection, task.containers()):
-        hint = Hint("add them: haop up; then repeat this command", "up")
+        hint = Hint(f"{mounts.new_mounts_hint(new)}; then repeat this command", "up")
         raise Degraded(f"the snapshot of the application's files lacks new mounts: {', '.join(new)}", hint=hint)
     if taken.problems:
         message = f"the snapshot of the application's files is not complete: {'; '.join(taken.problems)}"

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from haop.file_backup.mounts import new_mounts_hint
 from haop.file_backup.records import Status
 from haop.file_backup.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST
 from haop.model.finding import Finding, Severity
@@ -53,7 +54,5 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             code="file-backup-new-mount",
             severity=Severity.WARNING,
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
-            hint=Hint(
-                f"to add them, {where or 'run: '}haop up; to leave one out, first name it in backup.exclude", "up"
-            ),
+            hint=Hint(new_mounts_hint(status.new_mounts, where or "run: "), "up"),
         )

@@ -12,7 +12,7 @@ from haop.application import data_mounts, declared, input_files, mount_limits, w
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.data_mounts import SERVICE, DataMount
-from haop.application.declared import ComposeLocation, DeclaredProject
+from haop.application.declared import ComposeLocation, DeclaredProject, anonymous_name
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
 from haop.application.omissions import WITH_FILES, Omission
@@ -29,6 +29,7 @@ from haop.project import Project
 from haop.state.core.configuration import PROTECTED_CONTAINER
 
 EXCLUDED = "excluded"
+_ANONYMOUS_MARK = f"({Omission.ANONYMOUS})"  # after the name of a new mount that `haop up` cannot add
 _OF_HAOP = (Omission.DATABASE_DATA, Omission.BACKUPS, Omission.HAOP_FILES)
 # The system paths that hold an application's own settings, and not those of any machine.
 _CONFIGURATION = re.compile(
@@ -86,6 +87,7 @@ def select(application: Application, repository: str, exclude: Sequence[str], ea
     containers = data_mounts.containers_of(docker, site)
     others = [each for each in containers if each["Labels"].get(SERVICE) != application.database]
     folders, omitted = data_mounts.classify_mounts(stack, site, limits, others)
+    omitted |= dict.fromkeys(_future_anonymous_volumes(docker, stack, site, others), Omission.ANONYMOUS)
     users = {
         name: {*service_users(docker, service, [each for each in others if each["Labels"].get(SERVICE) == name])}
         for name, service in stack.services.items()
@@ -147,9 +149,36 @@ def mounted(container: Mapping[str, Any]) -> list[str]:
 
 def new_mounts(selection: Selection, containers: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
     """Return the paths and volumes that the application's containers have mounted since the selection."""
-    others = (each for each in containers if each["Labels"].get(SERVICE) != selection.manifest.database)
+    others = [each for each in containers if each["Labels"].get(SERVICE) != selection.manifest.database]
     sources = {source for each in others for source in mounted(each)}
-    return tuple(sorted(each for each in sources if not any(is_in(each, known) for known in selection.known)))
+    new = {each for each in sources if not any(is_in(each, known) for known in selection.known)}
+    anonymous = {
+        anonymous_name(mount["Destination"], each["Labels"][SERVICE])
+        for each in others
+        for mount in each["Mounts"]
+        if data_mounts.is_anonymous(mount.get("Name") or "")
+    }
+    return tuple(sorted(new | {f"{name} {_ANONYMOUS_MARK}" for name in anonymous - selection.omitted.keys()}))
+
+
+def new_mounts_hint(names: Sequence[str], where: str = "run: ") -> str:
+    """Return what to do about new mounts. `where` precedes the command."""
+    if any(each.endswith(_ANONYMOUS_MARK) for each in names):
+        return f"give each anonymous volume whose files matter a name in the Compose file; in any case, {where}haop up"
+    return f"to add them, {where}haop up; to leave one out, first name it in backup.exclude"
+
+
+def _future_anonymous_volumes(
+    docker: Containers, stack: DeclaredProject, site: ComposeLocation, containers: Sequence[Mapping[str, Any]]
+) -> Iterator[str]:
+    """Yield the volumes that the images declare for the services without a container, as after a restore."""
+    for service in sorted(stack.services.keys() - {each["Labels"].get(SERVICE) for each in containers}):
+        if docker.has_image(image := site.named(stack.services[service]["image"])):
+            with translate_errors(f"examine the image {image}"):
+                found = docker.client.inspect_image(image)  # type: ignore[no-untyped-call]
+            targets = {os.path.normpath(each) for each in (found.get("Config") or {}).get("Volumes") or ()}
+            targets -= {each.target for each in stack.mounts if each.service == service}
+            yield from (anonymous_name(each, service) for each in sorted(targets))
 
 
 def _limits(

@@ -1,5 +1,6 @@
 """The files of a protected stack, in the folder for backups. The tests share the stack."""
 
+import json
 import os
 import re
 import signal
@@ -15,7 +16,7 @@ import pytest
 from haop.project import toml_text
 from haop.system.waiting import wait_until
 from tests.file_backup.application import APP_USER, add_application, described, fill, uploads, write
-from tests.protect.stack import HAOP, plain
+from tests.protect.stack import DATA, HAOP, plain
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -25,6 +26,7 @@ def stack():
     with plain() as made:
         add_application(made)
         fill(uploads(made))
+        write(made.folder.parent / "outside/media/index/root.bolt", "of a search index")
         made.plan = made.protect("--backup-files", "--exclude", "./logs", "--exclude", "uploads/*.tmp")
         yield made
 
@@ -50,8 +52,9 @@ def snapshots(stack):
 def test_plan_names_each_mount_and_status_shows_the_age(stack):
     for line in (". (the Compose folder): ", "uploads: ", "licence.key: one file", "/etc/localtime (a system path)"):
         assert line in stack.plan
+    assert re.search(r"(?m)may be inconsistent: \S+/outside/media$", stack.plan)
     assert re.search(r"files backed up .* ago", stack.haop("status"))
-    assert stack.haop("backup", "list", "--json")["files"]["count"] == 10
+    assert stack.haop("backup", "list", "--json")["files"]["count"] == 11
     assert stack.problems(0) == []
 
 
@@ -163,6 +166,39 @@ def test_new_mount_is_a_finding_until_up_adds_it(stack):
     assert restored(stack, "avatars/me.png").read_text() == "a face"
 
 
+def test_new_anonymous_volume_is_a_finding_until_up_accepts_it(stack):
+    add_application(stack, "avatars:/avatars", "/cache")
+    assert stack.problems(3) == ["file-backup-new-mount"]
+    said = stack.haop("restore-point", "anonymous", code=3)
+    assert "/cache of app (an anonymous volume)" in said
+    assert "a name in the Compose file" in said
+    assert "not backed up: /cache of app" in stack.haop("up")
+    assert stack.problems(0) == []
+
+
+def test_anonymous_volume_of_an_image_is_known_before_its_service_starts(stack):
+    file = stack.folder / "compose.yaml"
+    document = json.loads(file.read_text())
+    document["services"]["tool"] = {"image": "postgres:17", "entrypoint": ["sleep", "infinity"], "init": True}
+    file.write_text(json.dumps(document))
+    assert f"not backed up: {DATA} of tool (an anonymous volume)" in stack.haop("up")
+    stack.up()
+    assert stack.problems(0) == []
+    stack.docker("compose", "rm", "--force", "--stop", "--volumes", "tool")
+
+
+def test_edited_rules_for_logins_change_the_digest_that_makes_a_backup_due(stack):
+    def digest():
+        stack.haop("backup")
+        return max(stack.repository.glob("backups/*.settings")).read_text()
+
+    before = digest()
+    assert digest() == before
+    with (stack.volume() / "pg_hba.conf").open("a") as file:
+        file.write("host all all 192.0.2.0/24 reject\n")
+    assert digest() != before
+
+
 def test_mount_that_has_moved_or_is_suddenly_empty_is_a_finding_until_up(stack):
     media, state = stack.folder.parent / "outside/media", stack.folder / "state"
     for number in range(60):
@@ -245,6 +281,22 @@ def test_kill_during_a_snapshot_and_a_prune_loses_nothing_and_needs_no_command(s
     assert [*stack.repository.glob("haop-files/locks/*")] == []
     assert restored(stack, "uploads/large").read_bytes() == content
     stack.haop("backup", "verify")
+
+
+def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them_back(stack):
+    write(uploads(stack) / "before the loss", "yes")
+    stack.haop("backup")
+    before, files, time = stack.orders(), described(uploads(stack)), datetime.now().astimezone().isoformat()
+    stack.docker("compose", "down", "--volumes")
+    stack.up("db")
+
+    said = stack.haop("up", "--from-backup", "--yes")
+
+    assert "only the database is restored, and not the application's files" in said
+    assert "haop restore --path PATH --to-time TIME" in said
+    assert restored(stack, "uploads", "--to-time", time) == uploads(stack)
+    assert (stack.orders(), described(uploads(stack))) == (before, files)
+    stack.up()
 
 
 def test_snapshots_go_on_after_an_adoption_and_stay_closed_to_the_servers_user(stack):
