@@ -8,13 +8,20 @@ from datetime import UTC, datetime
 import pytest
 
 from haop.application.declared import ComposeLocation
+from haop.backup.config import Archive
 from haop.backup.store.access import StoreAccess
+from haop.docker import file_workers
+from haop.docker.containers import Containers
 from haop.errors import HaopError
-from haop.file_backup import jobs, restore
+from haop.file_backup import jobs, restore, timer
 from haop.file_backup.choice import Choice
 from haop.file_backup.manifest import Manifest, Mount
 from haop.file_backup.protocol import Check, Prune, Take, Taken
+from haop.file_backup.records import Selection
+from haop.file_backup.status import StatusStore
+from haop.file_backup.task import Task
 from haop.system.progress import NO_PROGRESS
+from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.test_offsite import docker_bridge
 from tests.backup.test_sftp import new_key
@@ -96,6 +103,34 @@ def test_bucket_with_versions_is_read_as_of_a_time(files, store):
 
     files.connect_s3(store, before)
 
+    assert files.restored() == described(files.folder)
+
+
+def test_timer_takes_snapshots_into_the_store_and_shows_no_secret(files, store, folder):
+    project = {"name": files.name, "folder": str(files.folder)}
+    manifest = Manifest(project=project, project_name="", database="db", user=0, group=0, mounts=(files.mount,))
+    for name in ("ca.crt", "haop.crt", "haop.key"):
+        write(folder / name, "unused without etcd")
+    task = Task(
+        repository=files.repository,
+        selection=Selection(manifest=manifest, private=(), omitted={}, known=(), closed={}, databases=()),
+        archive=Archive(repository="/of/another/host"),
+        status=StatusStore(str(folder), (), ""),
+        tags={},
+    )
+    names = [name(files.name) for name in (timer.container_name, jobs.container_name)]
+    try:
+        timer.start(task)
+        wait_until(
+            lambda: any("/snapshots/" in name for name in store.contents(f"{BUCKET}/shop")),
+            deadline=120,
+            pause=1,
+            waiting_for="the timer's snapshot",
+        )
+        assert not any(secret in docker("inspect", names[0]) for secret in (KEY, "to open it"))
+    finally:
+        for name in names:
+            file_workers.stop(Containers("", None), name)
     assert files.restored() == described(files.folder)
 
 

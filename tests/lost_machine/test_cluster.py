@@ -2,9 +2,12 @@
 
 import shutil
 from contextlib import ExitStack
+from dataclasses import replace
 
 import pytest
 
+from haop.backup import repository
+from haop.backup.repository import parse_lineages
 from haop.cluster import Cluster
 from haop.operations import up
 from haop.project import env_file, load, load_folder, toml_text
@@ -81,6 +84,18 @@ def test_refusal_and_dry_run_write_nothing(stores, restore, folder, monkeypatch,
     assert (done.code, words in " ".join((done.out + done.err).split())) == (code, True), done
     assert [*folder.rglob("*")] == [folder / "new"]
     assert stores[0].contents(f"{BUCKET}/shop") == before
+
+
+def test_line_without_wal_is_refused_before_anything_is_written(restore, folder, monkeypatch):
+    def without_wal(printed):
+        return [replace(each, repository=replace(each.repository, segments={})) for each in parse_lineages(printed)]
+
+    monkeypatch.setattr(repository, "parse_lineages", without_wal)  # the objects' names are encrypted
+
+    done = restore(URL, "--yes")
+
+    assert (done.code, "the line original lacks its WAL" in " ".join(done.err.split())) == (2, True), done
+    assert [*folder.rglob("*")] == [folder / "new"]
 
 
 def test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords(stores, restore, haop, folder):

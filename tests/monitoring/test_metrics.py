@@ -106,8 +106,9 @@ def assert_every_metric_has_a_series(shop: Cluster) -> None:
 
 
 def unavailable_metrics(shop: Cluster) -> set[str]:
-    """The metrics that this build of PostgreSQL cannot have, and those that need a second machine."""
-    return {*OF_A_FOLLOWER, *(() if shop.runtime.tls else ("haop_certificate_expiry_timestamp_seconds",))}
+    """The metrics that this build of PostgreSQL cannot have, and those that need a second machine or an application."""
+    of_tls = () if shop.runtime.tls else ("haop_certificate_expiry_timestamp_seconds",)
+    return {*OF_A_FOLLOWER, "haop_file_backup_timestamp_seconds", *of_tls}
 
 
 def assert_every_expression_has_a_series(shop: Cluster) -> None:
