@@ -285,6 +285,7 @@ def test_kill_during_a_snapshot_and_a_prune_loses_nothing_and_needs_no_command(s
 
 def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them_back(stack):
     write(uploads(stack) / "before the loss", "yes")
+    (uploads(stack) / "half.tmp").unlink(missing_ok=True)  # it is excluded
     stack.haop("backup")
     before, files, time = stack.orders(), described(uploads(stack)), datetime.now().astimezone().isoformat()
     stack.docker("compose", "down", "--volumes")
