@@ -83,11 +83,12 @@ def up_from_backup(
     if problem := origin.fetch_rest():
         operator.warn(problem, "they are still there: haop backup list --offsite")
     if archive_with_files(cluster.project.spec.sidecars) and not request.is_for_store:
-        hint = (
+        hint = Hint(
             "if they are lost too, get each folder or volume back before you start the application, with a time "
-            "before the loss: haop restore --path PATH --to-time TIME"
+            "before the loss: haop restore --path PATH --to-time TIME",
+            "restore",
         )
-        operator.warn("only the database is restored, and not the application's files", Hint(hint, "restore"))
+        operator.warn("only the database is restored, and not the application's files", hint)
     return cluster, assessment
 
 

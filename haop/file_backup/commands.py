@@ -10,7 +10,7 @@ from haop.file_backup.protocol import Repair
 from haop.file_backup.records import Status
 from haop.file_backup.status import StatusStore
 from haop.file_backup.task import Task, wal_position
-from haop.model.hint import Hint, only_up
+from haop.model.hint import only_up
 from haop.model.text import size
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
@@ -40,7 +40,7 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
     if new := mounts.new_mounts(task.selection, task.containers()):
-        hint = Hint(f"{mounts.new_mounts_hint(new)}; then repeat this command", "up")
+        hint = mounts.new_mounts_hint(new) + "; then repeat this command"
         raise Degraded(f"the snapshot of the application's files lacks new mounts: {', '.join(new)}", hint=hint)
     if taken.problems:
         message = f"the snapshot of the application's files is not complete: {'; '.join(taken.problems)}"

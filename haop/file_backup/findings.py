@@ -54,5 +54,5 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             code="file-backup-new-mount",
             severity=Severity.WARNING,
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
-            hint=Hint(new_mounts_hint(status.new_mounts, where or "run: "), "up"),
+            hint=new_mounts_hint(status.new_mounts, where or "run: "),
         )

@@ -25,6 +25,7 @@ from haop.file_backup.manifest import Manifest, Mount
 from haop.file_backup.records import Selection
 from haop.file_sync.survey import service_users
 from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
 from haop.project import Project
 from haop.state.core.configuration import PROTECTED_CONTAINER
 
@@ -161,11 +162,11 @@ def new_mounts(selection: Selection, containers: Sequence[Mapping[str, Any]]) ->
     return tuple(sorted(new | {f"{name} {_ANONYMOUS_MARK}" for name in anonymous - selection.omitted.keys()}))
 
 
-def new_mounts_hint(names: Sequence[str], where: str = "run: ") -> str:
+def new_mounts_hint(names: Sequence[str], where: str = "run: ") -> Hint:
     """Return what to do about new mounts. `where` precedes the command."""
     if any(each.endswith(_ANONYMOUS_MARK) for each in names):
-        return f"give each anonymous volume whose files matter a name in the Compose file; in any case, {where}haop up"
-    return f"to add them, {where}haop up; to leave one out, first name it in backup.exclude"
+        return Hint(f"give each anonymous volume that matters a name in the Compose file; then {where}haop up", "up")
+    return Hint(f"to add them, {where}haop up; to leave one out, first name it in backup.exclude", "up")
 
 
 def _future_anonymous_volumes(
