@@ -474,7 +474,7 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
             code="checksums-off",
             message="it has no data checksums: disk damage goes unnoticed; haop sets wal_log_hints, "
             "which pg_rewind needs then",
-            hint="to see the commands that enable them, after the adoption: haop status",
+            hint="to see the commands that enable them, after the adoption: haop doctor",
         )
     if outdated:
         yield Remark(

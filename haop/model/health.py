@@ -196,11 +196,11 @@ def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
             code="checksums-off",
             severity=severity,
             message=f"no data checksums on {', '.join(without)}",
-            hint=_checksums_hint(spec, without),
+            hint="to see how to enable them: haop doctor",
         )
 
 
-def _checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
+def checksums_hint(spec: ClusterSpec, nodes: Sequence[str]) -> str:
     """Return the hint that enables data checksums on these nodes.
 
     Unless `haop down` succeeds, the guard may start a node during its rewrite. The cluster starts in any case.

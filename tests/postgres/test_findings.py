@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from haop.cluster import Cluster
+from haop.doctor import examination
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.operations import failover, rejoin, render, restart, status
@@ -204,7 +205,9 @@ def test_disabled_checksums_are_reported(shop: Cluster) -> None:
     up(shop, Quiet())
     found = await_finding(shop, "checksums-off")
     assert found.message == f"no data checksums on {standby}"
-    assert "pg_checksums --enable" in hint(found)
+    assert hint(found) == "to see how to enable them: haop doctor"
+    (examined,) = (each for each in examination.examine(shop.project).findings if each.code == "checksums-off")
+    assert f"pg_checksums --enable .haop/local/{standby}/data" in hint(examined)
     shop.runtime.stop(standby)
     support.run_shell_on_node(shop, standby, 'pg_checksums --enable -D "$PGDATA"')
 

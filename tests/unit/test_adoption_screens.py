@@ -168,7 +168,7 @@ def test_notes_and_errors_of_a_container_name_its_folder(haop, planning, monkeyp
     planning(adoption(in_place=False))
     monkeypatch.setattr(adopt, "execute", fail)
     done = haop("adopt", "db", "-v", "--yes")
-    assert f"after the adoption: haop -C {NAME} status" in done.out
+    assert f"after the adoption: haop -C {NAME} doctor" in done.out
     assert f"see: haop -C {NAME} status; to go back: haop -C {NAME} adopt --undo" in done.err
 
 
