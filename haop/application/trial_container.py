@@ -23,7 +23,8 @@ def start(override: Override, container: str, private: Path, variables: Mapping[
             override.service,
         )
     service = {key: value for key, value in config["services"][override.service].items() if key not in _UNIQUE}
-    service["environment"] = {**service["environment"], **(variables or {})}
+    # The old container may have its socket in a folder that both mount.
+    service["environment"] = {**service["environment"], "HAOP_SOCKET": "", **(variables or {})}
     config["services"] = {
         override.service: {**service, "networks": [*service["networks"]]}
     }  # without addresses and aliases

@@ -3,11 +3,18 @@
 has_local_nodes() { [ "${HAOP_ADOPTED:-}" ] && [ -z "${HAOP_LEADER_KEY:-}" ]; }
 
 announce() {
+    if [ "${HAOP_ADOPTED:-}" ]; then
+        log_line LOG "this container is a proxy; PostgreSQL's own log, with failed and slow queries, is shown by: haop logs"
+        log_line LOG "PostgreSQL sees this proxy's address for every client, and no file of this container: use \\copy for COPY"
+    fi
     if ! has_local_nodes; then return; fi
     log_line LOG "the data are in the cluster of haop, and stay after docker compose down --volumes; to start with an empty database: haop adopt --afresh"
     # haop has put that file there: "ADDRESS TIME". Until that time only the client with that address is admitted.
     if [ -e "$HAOP_SECRETS/admit" ]; then cp "$HAOP_SECRETS/admit" "$HAOP_STATE/"; fi
 }
+
+# The nodes may start after this service. For that long, a node that has not answered yet is no problem.
+nodes_may_be_starting() { has_local_nodes && [ "$(($(date +%s) - $1))" -lt 60 ]; }  # the time of the service's start
 
 # Docker reports this container's stop signal to the guard, which calls `stopping` until it calls `stopped`.
 await_nodes() {

@@ -1,6 +1,7 @@
 # --- HAProxy's configuration.
 
 # The servers see only the endpoint's address, so the endpoint enforces the address rules of pg_hba.conf.
+# sources.lua judges the other clients.
 allowed_sources() {
     echo "127.0.0.0/8 $HAOP_ALLOW"
     if [ -z "$in_container" ] || [ "${HAOP_ON_HOST:-}" ]; then return; fi
@@ -28,6 +29,13 @@ listen relay
 CONFIG
 }
 
+binds() {
+    for port in $HAOP_PORT ${HAOP_SECOND_PORT:-}; do
+        for address in $HAOP_BIND; do echo "    bind $address:$port"; done
+        if [ -w "${HAOP_SOCKET:-}" ]; then echo "    bind unix@$HAOP_SOCKET/.s.PGSQL.$port mode 666"; fi
+    done
+}
+
 configure() {
     # Another host takes longer to answer, and a tunnel needs a handshake.
     if [ "${HAOP_LEADER_KEY:-}" ]; then connect=1s retries=10; else connect=50ms retries=200; fi
@@ -43,12 +51,11 @@ global
 
 listen nodes
     mode tcp
-$(for address in $HAOP_BIND; do echo "    bind $address:$HAOP_PORT"; done)
-    ${HAOP_SOCKET:+bind unix@$HAOP_SOCKET/.s.PGSQL.$HAOP_PORT mode 666}
+$(binds)
     # Clients of the socket have no address, which "0.0.0.0/0" does not match.
     acl admitted src $(allowed_sources | tr '\n' ' ')
-    tcp-request connection reject if { src 0.0.0.0/0 } !admitted
     tcp-request inspect-delay $((HAOP_WAIT + 5))s
+    tcp-request content reject if { src 0.0.0.0/0 } !admitted { lua.is_rejected -m bool }
     tcp-request content lua.await_server
     tcp-request content reject unless { var(txn.has_server) -m found }
     # No limit for idle sessions. Keepalives find dead clients, as in postgresql.conf.

@@ -46,6 +46,30 @@ link_pg_isready() {
     esac
 }
 
+# `su - postgres` clears the environment, with the password file and the folder of client.sh.
+prepare_login_shells() {
+    (umask 022 && mkdir -p /etc/profile.d && cat >/etc/profile.d/haop.sh) <<PROFILE
+export PGPASSFILE="\${PGPASSFILE:-$HAOP_SECRETS/passfile}" PATH="/usr/local/sbin:\$PATH"
+PROFILE
+}
+
+# The owner may mount a new folder for the socket, or an empty /run. The official image changes the folder's rights, too.
+prepare_socket_folder() {
+    if [ -z "${HAOP_SOCKET:-}" ]; then return; fi
+    (umask 022 && mkdir -p "$HAOP_SOCKET") && rm -f "$HAOP_SOCKET/.s.PGSQL.$HAOP_PORT" || return 1
+    case $(stat -Lc %a "$HAOP_SOCKET") in *7) ;; *) chgrp 65534 "$HAOP_SOCKET" && chmod g+rwx "$HAOP_SOCKET" ;; esac
+}
+
+# `tar` with --volumes-from and `docker compose cp` copy the volume that hides the data, and succeed.
+mark_empty_volumes() {
+    awk '$4 ~ /_haop-empty\/_data$/ { print $5 }' /proc/self/mountinfo | while read -r folder; do
+        (umask 022 && cat >"$folder/THIS-COPY-HAS-NO-DATA.txt") <<NOTE
+A copy of this folder is no backup: this container is only a proxy, and PostgreSQL runs in the cluster of haop.
+Take a dump with pg_dump. Or run haop down, copy the volume that your Compose file names, and run haop up.
+NOTE
+    done
+}
+
 if [ "$(id -u)" = 0 ]; then
     # A second Compose project of the same files, as for tests, expects its own empty database, not this cluster.
     if [ "${HAOP_PROJECT:-$HAOP_ADOPTED}" != "$HAOP_ADOPTED" ]; then
@@ -58,6 +82,9 @@ if [ "$(id -u)" = 0 ]; then
     copy_secrets
     link_clients
     link_pg_isready
+    prepare_login_shells || true
+    mark_empty_volumes || true
+    prepare_socket_folder 2>/dev/null || log_line WARNING "cannot write to $HAOP_SOCKET, so clients need TCP: mount that folder without :ro"
     if [ -e /haop-admit ]; then install -m 0644 /haop-admit "$HAOP_SECRETS/admit"; rm /haop-admit; fi
     follow_secrets &
     become 65534:65534 sh "$0"

@@ -14,4 +14,6 @@ if [ -z "${HAOP_SECRETS:-}" ]; then
     if [ "${1:-serve}" = serve ]; then install -m 0644 "${0%/*}/private/settings" "$in_effect"; fi
     # shellcheck source=/dev/null
     . "$in_effect"
+    # The owner may give the service and its clients another port after the adoption.
+    case ${PGPORT:-} in '' | 0* | *[!0-9]* | "$HAOP_PORT") ;; *) export HAOP_SECOND_PORT="$PGPORT" ;; esac
 fi

@@ -40,7 +40,7 @@ report_roles() {  # the file of a node, its name, host, port
 
 watch_node() {  # the file of a node, its name
     cd "$HAOP_STATE"
-    attempts=0 failures=0 problem=
+    attempts=0 failures=0 problem='' started=$(date +%s)
     # Opening the pipe waits until follow.lua wants reports.
     while script_is_running && exec <"$1.pipe"; do
         place=$(awk -v name="$2" '$1 == name { print $2, $3 }' "$HAOP_SECRETS/nodes")
@@ -49,6 +49,7 @@ watch_node() {  # the file of a node, its name
         if ! script_is_running; then return; fi  # the file belongs to the next script
         read -r _ role _ <"$1" || role=
         echo "$2 gone $attempts" >"$1" || true
+        if [ "${role:-gone}" != gone ]; then started=0; elif nodes_may_be_starting "$started"; then why=; fi
         if [ "$is_closed" ]; then continue; fi
         if [ "$role" = primary ]; then resume; fi
         # A warning at the login, as of a changed collation, is not the reason.
