@@ -58,6 +58,7 @@ def plan(root: Path, record: AdoptionRecord, files: Sequence[str], lost: LostFol
     project = None if incomplete else _serving_project(root)
     recorded = (project and override_record.override_of(project)) or record.override
     present, container = override_file.as_on_disk(recorded, root), _service_container(recorded)
+    override_file.require_separable(present)
     is_written = override_file.is_written(present)
     is_replaced = bool(container and not container.managed_by_haop)
     started = present.project

@@ -65,6 +65,7 @@ def plan(cluster: Cluster, progress: Progress) -> AdoptionRecord:
         )
     if record.override:
         renamed.require_same_folder(record.override, root)
+        override_file.require_separable(record.override)
     record = _with_destination(cluster, record, progress)
     if record.returns_old_data:
         with connect_client() as docker:

@@ -11,10 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.application import compose_project, override_text
+from haop.application import compose_project, markers, override_text
 from haop.application.markers import OVERRIDE_BLOCK
 from haop.application.override import Override
-from haop.errors import HaopError
+from haop.errors import HaopError, Refused
+from haop.model.hint import Hint
 from haop.model.named_folder import folder_in
 from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 from haop.system import state_file
@@ -26,7 +27,7 @@ _COMMENT = re.compile(rb"(?m)^[ \t]*#.*")
 
 def read(override: Override) -> str:
     """Return the block that haop has added to the user's Compose file, as it is on disk; "" if it is missing."""
-    found = Path(override.file).is_file() and OVERRIDE_BLOCK.search(Path(override.file).read_bytes())
+    found = OVERRIDE_BLOCK.search(_content(Path(override.file)))
     return found[0].decode() if found else ""
 
 
@@ -43,7 +44,7 @@ def write(override: Override, *, verify: Callable[[Override], object] | None = N
         _append(override)
     elif override.text != before:
         file = Path(override.file).resolve()
-        _replace(file, OVERRIDE_BLOCK.sub(lambda _: override.text.encode(), file.read_bytes()))
+        _replace(file, OVERRIDE_BLOCK.sub(lambda _: override.text.encode(), _content(file)))
     try:
         if verify:
             verify(override)
@@ -116,15 +117,26 @@ def is_for_hosts(override: Override) -> bool:
 
 def file_with_override(folder: Path) -> Path | None:
     """Return the folder's Compose file that has an override, if any."""
-    return next(
-        (file for file in sorted(folder.glob("*.y*ml")) if file.is_file() and OVERRIDE_BLOCK.search(file.read_bytes())),
-        None,
-    )
+    return next((file for file in sorted(folder.glob("*.y*ml")) if OVERRIDE_BLOCK.search(_content(file))), None)
+
+
+def require_separable(override: Override) -> None:
+    """Refuse if the file has the override among the user's own keys, without the markers that tell them apart."""
+    content = _content(Path(override.file))
+    if markers.has_override_keys(content) and not OVERRIDE_BLOCK.search(content):
+        raise Refused(
+            f"haop cannot tell its lines in {override.file} from yours: the comments around them are gone",
+            hint=Hint(
+                f"in that file, delete the keys that haop has added to {override.service}, and the networks and "
+                f"volumes named haop-*; then write them again: haop adopt {override.service}",
+                "adopt",
+            ),
+        )
 
 
 def user_text(file: Path) -> bytes:
     """Return the content of a Compose file without the override, in a form that Compose can read, or blank."""
-    text, count = OVERRIDE_BLOCK.subn(b"", file.read_bytes() if file.exists() else b"")
+    text, count = OVERRIDE_BLOCK.subn(b"", _content(file))
     if not count:
         return text
     text = _EMPTY_DOCUMENT.sub(b"", text)
@@ -145,6 +157,7 @@ def verified_service(override: Override, hint: str = "take your own changes out 
 
 def _append(override: Override) -> None:
     """Append the override to its file, after a backup of the user's text."""
+    require_separable(override)
     file = Path(override.file).resolve()
     text = file.read_bytes() if file.exists() else b""
     if not override.copy and text.strip():
@@ -152,6 +165,10 @@ def _append(override: Override) -> None:
     if override.copy:
         state_file.replace(Path(override.copy), text, mode=0o600)
     _replace(file, text + (b"\n" if text and not text.endswith(b"\n") else b"") + override.text.encode())
+
+
+def _content(file: Path) -> bytes:
+    return markers.restored(file.read_bytes()) if file.is_file() else b""
 
 
 def _replace(file: Path, text: bytes) -> None:

@@ -24,16 +24,22 @@ _EMPTY_VOLUME = "haop-empty"
 _UNUSED_NETWORKS = "x-haop-networks"  # Compose ignores keys that begin with x-
 _PROJECT_NAMES = {"labels": "io.haop.adopted", "environment": "HAOP_ADOPTED"}
 _PORT, _DEFAULT_PORT = "HAOP_PORT", 5432
-_HEADING = re.compile(rf"{BEGIN}(\r?\n)# The database runs .*\n# To get .*\n")
+_HEADING = re.compile(
+    rf"{BEGIN}(\r?\n)# The database runs .*\n# To get .*\n(?:# (?:If Compose|In a clone|After a rename).*\n)*"
+)
 
 
 def heading(folder: str, service: str, *, over_hosts: bool = False) -> str:
-    """Return the override's begin marker, and two comments that are only for people."""
+    """Return the override's begin marker, and the comments that are only for people."""
     undo = "haop move --back; haop adopt --undo" if over_hosts else "haop adopt --undo"
+    start = "haop join" if over_hosts else "haop up"
     return (
         f"{BEGIN}\n"
         f"# The database runs in the cluster of {folder}/{CONFIG}, and the service {service} leads to its primary.\n"
         f"# To get the single container back: {undo}\n"
+        f"# If Compose misses an external network or volume while you have the data: {start}\n"
+        "# In a clone without the data, delete haop's lines (or a file with nothing else) to get a plain server.\n"
+        + ("" if over_hosts else "# After a rename of the service, Compose calls the project invalid until: haop up\n")
     )
 
 
@@ -77,8 +83,17 @@ def with_folder(text: str, folder: str, service: str) -> str:
         elif yaml.find((*path, named_folder.KEY)):
             yaml.set((*path, named_folder.KEY), escaped)
 
-    new = heading(folder, service, over_hosts=is_for_hosts(text))
-    return _edited(_HEADING.sub(lambda old: new.replace("\n", old[1]), text), edit)
+    return _with_heading(_edited(text, edit), folder, service)
+
+
+def with_service(text: str, name: str) -> str:
+    """Return the override with this name of the adopted service."""
+
+    def edit(yaml: YamlText, service: KeyPath) -> None:
+        if service[-1] != name:
+            yaml.rename(service, name)
+
+    return _with_heading(_edited(text, edit), named_folder.folder_in(text), name)
 
 
 def with_project(text: str, name: str) -> str:
@@ -142,10 +157,19 @@ def for_cluster(text: str, spec: ClusterSpec, image: str | None) -> str:
         for name, value in _labels(spec).items():
             if name.startswith("io.haop."):
                 yaml_compose.update_entry(yaml, (*service, "labels"), name, value)
+            elif yaml.find((*service, "labels")):
+                yaml_compose.add_entry(yaml, (*service, "labels"), name, dumps(value))
         _set_files_volume(yaml, (service[0], "volumes"), spec.application.endpoint_volume)
         _set_image(yaml, service, image)
 
-    return _edited(text, edit)
+    return _with_heading(_edited(text, edit), named_folder.folder_in(text), spec.application.service)
+
+
+def _with_heading(text: str, folder: str | None, service: str | None) -> str:
+    """Return the override with today's heading, unless the user has changed or deleted the old one."""
+    if not (folder and service):
+        return text
+    return _HEADING.sub(lambda old: heading(folder, service, over_hosts=is_for_hosts(text)).replace("\n", old[1]), text)
 
 
 def _edited(text: str, edit: Callable[[YamlText, KeyPath], None]) -> str:

@@ -26,6 +26,8 @@ KEYS: Mapping[str, Any] = {
     "read_only": False,
     "dns_opt": ["timeout:1", "attempts:1"],  # a stopped node has no name in DNS: fail quickly
 }
+# A restart by such a tool disconnects all clients, and with stop_with_stack it stops the nodes, even in a failover.
+LEAVE_ALONE = {"com.centurylinklabs.watchtower.enable": "false", "wud.watch": "false", "autoheal": "False"}
 MOUNT = f"{VOLUME}:{_FOLDER}:ro"
 VARIABLES = {"PGPASSFILE": f"{_SECRETS}/passfile"}  # for psql and pg_dump in its container
 
@@ -35,7 +37,7 @@ def labels(cluster: str, settings: str) -> dict[str, str]:
 
     `settings` is a checksum: Compose replaces the container when it changes.
     """
-    return {"io.haop.guest": cluster, SETTINGS: settings, "com.centurylinklabs.watchtower.enable": "false"}
+    return {"io.haop.guest": cluster, SETTINGS: settings, **LEAVE_ALONE}
 
 
 def settings(environment: Mapping[str, str]) -> str:
