@@ -12,7 +12,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import dump, override_placement, override_setup, problems, renamed, rules
+from haop.adoption import dump, memory, override_placement, override_setup, problems, renamed, rules
 from haop.adoption.container import connect_client
 from haop.adoption.facts import Additions, AdoptionPlan, OldContainer, OldServer, Remark
 from haop.adoption.unfinished import outdated_folder
@@ -28,6 +28,7 @@ from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
 from haop.postgres import roles
 from haop.project import CONFIG, adopted_projects, env_file, load, location, rendering
+from haop.runtimes.compose import spare_ports
 from haop.runtimes.local.processes import port_holder
 from haop.system.alongside import alongside
 from haop.system.progress import NO_PROGRESS, Progress
@@ -131,7 +132,7 @@ def plan(
         if old.needs_dump
         else None,
     )
-    adoption = rules.build_plan(old, server, choices, database, known)
+    adoption = memory.with_warning(rules.build_plan(old, server, choices, database, known), reference)
     if in_place:
         adoption = _with_override(adoption, server, config, folder, options)
     if not options.additions:
@@ -294,7 +295,8 @@ def _node_ports(old: OldContainer, server: OldServer, options: AdoptOptions, *, 
     """Return a port for each node: the old published port unless the endpoint gets it, then free ports."""
     published = server.port if old.host_network else old.published.get(server.port, ("", 0))[1]
     inherited = 0 if in_place else published
-    first = options.first_port or inherited or free_ports(1, max(published + 1, 5432))
+    lowest = spare_ports.FIRST_PORT if in_place else 5432
+    first = options.first_port or inherited or free_ports(1, max(published + 1, lowest))
     holder = old.name if first == published else port_holder(first)
     if first != inherited and holder:
         raise Refused(f"port {first} is in use by {holder}", hint="choose another port: --first-port")

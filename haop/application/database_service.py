@@ -13,6 +13,7 @@ from haop.application import (
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cluster import Cluster
+from haop.docker import port_errors
 from haop.endpoint import adopted_service
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
@@ -119,5 +120,12 @@ def _write_current_override(cluster: Cluster, override: Override, progress: Prog
 
 def _start_container(cluster: Cluster, override: Override, progress: Progress) -> None:
     with progress.step(f"start {override.service}"):
-        compose_project.start(override.project, override.service)
-        cluster.runtime.containers(PrimaryEndpoint.name).exists(PrimaryEndpoint.name)  # finds the new container
+        name, is_blocked = PrimaryEndpoint.name, False
+        try:
+            compose_project.start(override.project, override.service)
+        except CommandFailed as error:
+            if not (is_blocked := port_errors.classify(error.output) is port_errors.PortInUse):
+                raise
+        cluster.runtime.containers(name).exists(name)  # finds the new container
+        if is_blocked:  # a node that has the port gives it up
+            cluster.runtime.start(cluster.sidecar(name))

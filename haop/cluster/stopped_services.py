@@ -77,7 +77,7 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
         elsewhere = replace(outage, message=message, hint=hint_without_volume(node))
         return [elsewhere, *(replace(each, hint=None) for each in findings if each is not outage)]
     pause = guard_hold.current_pause(cluster.project)
-    if not (pause and pause.why in {PAUSE_DOWN, PAUSE_STOPPED}):
+    if not (pause and pause.why in {PAUSE_DOWN, PAUSE_STOPPED}) or any(n.service.has_failed for n in status.nodes):
         return findings
     stopped = replace(outage, message=f"{outage.message}: the cluster was stopped on purpose, with {pause.why}")
     if pause.why == PAUSE_DOWN:  # one command starts them all

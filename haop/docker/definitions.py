@@ -67,5 +67,6 @@ def create(containers: Containers, service: str, definition: Mapping[str, Any], 
             # Another thread or a command creates it, too. Docker reserves the name before it lists the container.
             wait_until(lambda: containers.exists(service), deadline=_CREATION_SECONDS, waiting_for=definition["name"])
             return
+    containers.exists(service)  # forgets the ID of a predecessor
     for network in filter(containers.network_id, aliases.keys() - {first}):  # another project's may be gone
         containers.connect(service, network, aliases[network])

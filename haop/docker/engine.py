@@ -40,6 +40,7 @@ _LEAKING_SDKS = ("7.1.", "7.2.")  # see `_connect_unix`
 _SECONDS = 60
 _RETRY_SECONDS = 10
 _LOOPBACK = {"localhost", "127.0.0.1", "::1"}
+_NO_POOL = re.compile(r"non-overlapping IPv4 address pool|address pools have been fully subnetted|find free subnet")
 _NOT_RUNNING = "start Docker, or install it: https://docs.docker.com/engine/install/"
 
 _HEADER = struct.Struct(">BxxxL")  # stream of the next chunk (1 stdout, 2 stderr), its size in bytes
@@ -136,8 +137,19 @@ def translate_errors(what: str) -> Iterator[None]:
         hint = "check Docker: docker info"
         if "no space left on device" in answer:
             hint = "make room on Docker's disk; see what uses it: docker system df"
+        hint = address_pool_hint(answer) or hint
         kind = port_errors.classify(answer) or HaopError
         raise kind(f"cannot {what}: {answer}", hint=hint, output=answer) from error
+
+
+def address_pool_hint(answer: str) -> str | None:
+    """Return the remedy if Docker's answer says that it has no addresses left for a new network; else None."""
+    if not _NO_POOL.search(answer):
+        return None
+    return (
+        "a cluster needs two networks: remove unused ones with docker network prune; or add ranges to "
+        "default-address-pools in /etc/docker/daemon.json, and restart Docker"
+    )
 
 
 def with_retries(call: Callable[[], T], clock: Clock = SYSTEM_CLOCK) -> T:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from io import FileIO
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from haop.system import files, pidfd
@@ -57,6 +57,22 @@ def in_shared_cgroup(container: Mapping[str, Any]) -> bool:
         return f"/docker/{container['Id']}" in _paths(int(container["State"]["Pid"])).values()
     except OSError:
         return False
+
+
+def memory_left_above(container: str) -> Iterator[int]:
+    """Yield the bytes that each cgroup above the container with this ID still allows, if it has a limit.
+
+    The page cache counts as free. Yields nothing if the container is not visible.
+    """
+    with suppress(OSError, StopIteration, KeyError):
+        paths = _paths(next(_processes(container)))
+        is_v1 = "memory" in paths
+        own = PurePosixPath(paths["memory" if is_v1 else ""].partition(container)[0] + container)
+        limit, used = ("limit_in_bytes", ("total_rss", "total_shmem")) if is_v1 else ("max", ("anon", "shmem"))
+        for group in (Path(f"{_GROUPS}{'/memory' * is_v1}{parent}") for parent in own.parents):
+            with suppress(OSError, ValueError):  # no such file, or "max"
+                counts = dict(map(str.split, (group / "memory.stat").read_text().splitlines()))
+                yield max(0, int((group / f"memory.{limit}").read_text()) - sum(int(counts[key]) for key in used))
 
 
 def has_processes(container: str) -> bool:

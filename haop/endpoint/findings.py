@@ -39,6 +39,7 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     """Report an endpoint that is broken, outdated or restarted, and applications that write to a standby."""
     if not status.primary:
         return
+    yield from _spare_ports(cluster, status)
     endpoints = running.find(cluster)
     is_served = bool(endpoints) and _serves_application(cluster)
     answers = running.on_each(endpoints, partial(_ask_after_stall, cluster, is_served=is_served))
@@ -49,6 +50,18 @@ def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     for standby in status.standbys:
         with tolerated(f"the log of {standby.name} was not searched for refused writes"), suppress(HostUnreachable):
             yield from _writes_to(cluster, standby.name)
+
+
+def _spare_ports(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    spec = cluster.project.spec
+    for node in status.nodes if spec.application.shares_machine else ():
+        if (port := node.endpoint.port) != (wanted := spec.node(node.name).port):
+            yield Finding(
+                code="port-spare",
+                severity=Severity.INFO,
+                message=f"{node.name} has port {port}, because {wanted} was taken; write port = {port} for it in "
+                "haop.toml",
+            )
 
 
 def _adopted_service_down(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:

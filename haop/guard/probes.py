@@ -326,7 +326,7 @@ class ProbeConnection:
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._spec, self._name = cluster.project.spec, name
-        self._endpoint = cluster.runtime.endpoint(name)
+        self._runtime = cluster.runtime
         self._login = cluster.accounts.admin
         self._connection: BoundedConnection | None = None
         self._waiting = False
@@ -352,7 +352,7 @@ class ProbeConnection:
         """
         try:
             if self._connection is None:
-                self._connection = open_session(self._endpoint, self._login, name="haop guard")
+                self._connection = open_session(self._runtime.endpoint(self._name), self._login, name="haop guard")
                 require_node(self._connection, self._spec, self._name)
                 self._statement = f"PREPARE pulse AS {query('guard/pulse')}; EXECUTE pulse".encode()
             if not self._waiting:

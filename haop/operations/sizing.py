@@ -37,7 +37,7 @@ def require_memory(spec: ClusterSpec) -> None:
     Raises:
         Refused: they exceed the machine's memory, and the kernel grants them neither from swap nor by overcommit.
     """
-    if spec.hosts or (buffers := _shared_buffers(spec)) <= (limit := _memory()):
+    if spec.hosts or (buffers := shared_buffers(spec)) <= (limit := _memory()):
         return
     try:
         mmap.mmap(-1, buffers).close()  # as the server does; no page is touched
@@ -53,7 +53,7 @@ def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
 
     The nodes would be killed.
     """
-    buffers = _shared_buffers(spec)
+    buffers = shared_buffers(spec)
     if spec.compose.memory and buffers > (limit := parse_size(spec.compose.memory)) / 2:
         memory, remedy = f"each node's memory limit is {size(limit)}", "a quarter of the limit, or raise compose.memory"
     elif buffers and not spec.hosts and buffers > (limit := _memory()):
@@ -69,7 +69,7 @@ def findings(spec: ClusterSpec) -> tuple[Finding, ...]:
     return (finding,)
 
 
-def _shared_buffers(spec: ClusterSpec) -> int:
+def shared_buffers(spec: ClusterSpec) -> int:
     """Return shared_buffers in bytes; 0 if haop.toml has none, or has it in a form that only PostgreSQL reads."""
     text = {**spec.sizing, **spec.parameters}.get("shared_buffers", "0")
     try:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from haop import catalogue
+from haop.adoption import memory
 from haop.adoption.facts import AdoptionPlan, Remark
 from haop.adoption.repair import RepairPlan
 from haop.adoption.request import container_name
@@ -52,6 +53,8 @@ def short_plan(plan: AdoptionPlan, named_alone: str | None, haop: str, folder: s
     room = _PLAN_ROWS - _rows(*head, *notes.values(), *foot)
     if plan.dump:
         room -= _REHEARSAL_ROWS
+    if room < 0:  # the whole plan names the folder, too
+        head.remove(_folder_line(plan, folder))
     if room >= 2:
         head, foot = ["", *head], ["", *foot]
         room -= 2
@@ -169,14 +172,23 @@ def _short_steps(plan: AdoptionPlan) -> Iterator[str]:
         yield f"  4. keep your application's address: {verb} {Path(plan.override.file).name}"
 
 
+def _memory(plan: AdoptionPlan) -> str:
+    line = f"it adds about {memory.rounded(memory.added(plan.spec))} of memory"
+    return line if plan.was_protected else f"{line}; for backups and alerts alone: haop protect"
+
+
+def _folder_line(plan: AdoptionPlan, folder: str) -> str:
+    if plan.was_protected:
+        return f"the folder {folder} stays, and the same backups go on"
+    return f"settings and passwords go into the new folder {folder}"
+
+
 def _changes(plan: AdoptionPlan, folder: str) -> Iterator[str]:
+    yield _memory(plan)
     if not plan.override:
         port = plan.spec.nodes[0].port
         yield f"applications need a new address: db:5432 in network {plan.spec.name}; db1 is on 127.0.0.1:{port} only"
-    if plan.was_protected:
-        yield f"the folder {folder} stays, and the same backups go on"
-    else:
-        yield f"settings and passwords go into the new folder {folder}"
+    yield _folder_line(plan, folder)
     if plan.override and not plan.override.copy:
         yield "if you start your stack with -f, give haop adopt the same -f"
 
@@ -221,6 +233,7 @@ def _summary(plan: AdoptionPlan) -> Iterator[str]:
     yield f"{old.name}: PostgreSQL {old.version}, image {old.image}, {_storage(plan)}"
     yield f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}"
     yield f"backups: {plan.protection.backup or 'none'}; alerts: {alerts}"
+    yield _memory(plan)
     if plan.dump:
         yield f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"
 

@@ -545,6 +545,8 @@ def _check_names(spec: ClusterSpec, document: Mapping[str, Any]) -> None:
         return
     taken = {node.port: f"node '{node.name}'" for node in spec.nodes}
     for name, sidecar in spec.sidecars.items():
+        if sidecar.adopted_service and sidecar.port in {node.port for node in spec.nodes}:
+            continue  # the key only describes the service, and the node gets a spare port
         if sidecar.port in taken:
             key = f"{sidecar.table or name}.{sidecar.port_key}"
             raise SpecError(key, f"{sidecar.port} is already the port of {taken[sidecar.port]}")

@@ -16,6 +16,7 @@ from haop.model.hint import Hint
 from haop.postgres.log import rejected_settings
 from haop.project import CONFIG, Project
 from haop.runtimes.base import Step
+from haop.runtimes.compose import spare_ports
 from haop.runtimes.local import processes
 
 if TYPE_CHECKING:
@@ -81,7 +82,10 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
     check_image(spec, containers)
     check_running(spec, containers)
     for name, port in published_ports(spec).items():
-        _check_port(containers, name, port)
+        if spec.application.shares_machine and name not in spec.sidecars:  # if its port is taken, it gets a spare one
+            _check_running_port(containers, name, spare_ports.port_of(project, name))
+        elif not _check_running_port(containers, name, port):
+            _check_free_port(containers, name, port)
     if spec.parameters and not _accepts_settings(spec, containers, settings):
         check_settings(containers, node_image(spec), settings)
 
@@ -129,6 +133,14 @@ def explain_error(error: HaopError, images: Sequence[str]) -> HaopError:
 
     `images` are the missing images.
     """
+    from haop.docker.engine import address_pool_hint  # noqa: PLC0415 - imports Docker's library, which is slow
+
+    if hint := address_pool_hint(error.output):
+        return HaopError(f"Docker has no addresses left for a network: {error.reason}", hint=hint)
+    return _explain_by_text(error, images)
+
+
+def _explain_by_text(error: HaopError, images: Sequence[str]) -> HaopError:
     text = error.output
     if not images:
         return error if "no space left" not in text.lower() else HaopError(f"No space left on device: {error.message}")
@@ -165,17 +177,21 @@ def pull_missing(containers: "Containers", image: str, step: Step, platform: str
                 raise PullFailed(f"cannot pull the image {image}: {reason}", hint=hint) from error
 
 
-def _check_port(containers: "Containers", name: str, port: int) -> None:
-    """Refuse a port that another container publishes or a process listens on."""
+def _check_running_port(containers: "Containers", name: str, port: int) -> bool:
+    """Refuse if a service runs on another port. Returns whether it runs on this one."""
     found = containers.inspect(name)
     bindings = (found["HostConfig"]["PortBindings"] or {}) if found and found["State"]["Running"] else {}
-    if bound := [each["HostPort"] for ports in bindings.values() for each in ports or []]:
-        if str(port) not in bound:
-            raise Refused(
-                f"{name} runs on port {', '.join(bound)}; haop.toml says {port}",
-                hint=f"set the port back to {', '.join(bound)}, run haop down, then change it",
-            )
-        return
+    bound = [each["HostPort"] for ports in bindings.values() for each in ports or []]
+    if bound and str(port) not in bound:
+        raise Refused(
+            f"{name} runs on port {', '.join(bound)}; haop.toml says {port}",
+            hint=f"set the port back to {', '.join(bound)}, run haop down, then change it",
+        )
+    return bool(bound)
+
+
+def _check_free_port(containers: "Containers", name: str, port: int) -> None:
+    """Refuse a port that another container publishes or a process listens on."""
     from haop.docker import listing  # noqa: PLC0415 - imports Docker's library, which is slow
 
     listed = (c for c in containers.client.containers() if any(p.get("PublicPort") == port for p in c["Ports"] or ()))

@@ -19,7 +19,7 @@ from typing import Any
 from haop import features
 from haop.docker import images, libpq, placeholder_containers
 from haop.docker.containers import Containers
-from haop.docker.port_errors import PortNotPublished
+from haop.docker.port_errors import PortInUse, PortNotPublished
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
@@ -27,7 +27,7 @@ from haop.model.config.container import IMAGE_PREFIX
 from haop.model.config.sidecar import LINK, LINK_ADDRESS
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.docker_resource import DockerResource
-from haop.model.hint import only_up
+from haop.model.hint import Hint, only_up
 from haop.model.service import (
     ENDED,
     Endpoint,
@@ -42,14 +42,23 @@ from haop.model.service import (
     State,
     start_hint,
 )
-from haop.project import Project, applied, project_folder
+from haop.project import Project, applied, guard_hold, project_folder
 from haop.runtimes import fence_marker
 from haop.runtimes.base import PASSFILE_LINES, STOP_SECONDS, Runtime, Step
-from haop.runtimes.compose import applied_volume, bundle, docker_resources, preflight, scripts, second_route
+from haop.runtimes.compose import (
+    applied_volume,
+    bundle,
+    docker_resources,
+    preflight,
+    scripts,
+    second_route,
+    spare_ports,
+)
 from haop.runtimes.compose import logs as container_logs
 from haop.runtimes.compose.data import ContainerData
 from haop.runtimes.compose.stack import CLUSTER, Stack
 from haop.runtimes.names import is_node
+from haop.state.core.failover import PAUSE_STOPPED
 from haop.state.core.runtimes import SERVICE_SECRETS
 from haop.system.tolerance import tolerated
 
@@ -181,7 +190,9 @@ class ComposeRuntime(Runtime):
 
     def endpoint(self, name: str, *, peers: bool = False) -> Endpoint:
         """Return a node's published address; with `peers`, its address on the replication network."""
-        return Endpoint(f"{name}.replication", _PORT) if peers else Endpoint(_HOST, self._spec.node(name).port)
+        if peers:
+            return Endpoint(f"{name}.replication", _PORT)
+        return Endpoint(_HOST, spare_ports.port_of(self.stack.project, name))
 
     def render(self, services: Callable[[], Mapping[str, Service]]) -> Mapping[str, str]:
         """Return the text of `compose.yaml` and its scripts, by file name."""
@@ -467,6 +478,8 @@ class ComposeRuntime(Runtime):
         marker = self.stack.fence.read_marker(service.name) if is_node(self._spec, service.name) else ""
         if is_node(self._spec, service.name):
             self._networks.join_others(service.name)
+            if found and not found["State"]["Running"]:
+                self._avoid_service_ports(service.name, found)
         if (
             marker != fence_marker.FENCED
             and not fence_marker.is_rebuild(marker)
@@ -474,10 +487,62 @@ class ComposeRuntime(Runtime):
         ):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         try:
-            self.stack.containers.start(service.name)
+            self._start_despite_taken_port(service)
         except PortNotPublished as error:
             error.hint = start_hint(error.problem, only_up())
             raise
+        except HaopError as error:
+            if self._spec.application.shares_machine and container_logs.NO_SOURCE.search(error.output):
+                error.hint = Hint("mount its disk; or if you have renamed your folder, run there: haop up", "up")
+            raise
+
+    def _start_despite_taken_port(self, service: Service) -> None:
+        """Start a container. In an adopted cluster, a node gives way to whatever else needs its port."""
+        try:
+            self.stack.containers.start(service.name)
+        except PortInUse:
+            if service.is_adopted and (nodes := self._nodes_on_service_ports()):
+                for name in nodes:
+                    self._restart_on_spare_port(name)
+            elif self._spec.application.shares_machine and is_node(self._spec, service.name):
+                self._move_to_spare_port(service.name)
+            else:
+                raise
+            self.stack.containers.start(service.name)
+
+    def _service_ports(self) -> set[int]:
+        """Return the ports on this machine that the adopted service publishes, also if it is stopped."""
+        containers = map(self.stack.containers.inspect, self._spec.application.sidecars)
+        described = {self._spec.sidecars[name].port for name in self._spec.application.sidecars}
+        return described.union(*map(spare_ports.published_by, containers))
+
+    def _nodes_on_service_ports(self) -> list[str]:
+        ports, names = self._service_ports(), (node.name for node in self._spec.nodes)
+        return [name for name in names if self.endpoint(name).port in ports and self.stack.is_running(name)]
+
+    def _avoid_service_ports(self, name: str, found: Mapping[str, Any]) -> None:
+        """Give a stopped node's container its spare port if it has one, or if the adopted service needs its own."""
+        port = self.endpoint(name).port
+        if port in self._service_ports():
+            self._move_to_spare_port(name)
+        elif port != self._spec.node(name).port and port not in spare_ports.published_by(found):
+            self.stack.creator.recreate(name)
+
+    def _move_to_spare_port(self, name: str) -> None:
+        spare_ports.assign(self.stack.project, name, self._service_ports())
+        self.stack.creator.recreate(name)
+
+    def _restart_on_spare_port(self, name: str) -> None:
+        """Restart a node without a failover. No client notices: the adopted service does not run."""
+        project = self.stack.project
+        self.stack.creator.require_data_in_volumes([name])
+        if guard_hold.will_act(project):
+            guard_hold.pause(project, None, PAUSE_STOPPED)  # the guard ends this pause when the nodes run
+        self.stop(name)
+        try:
+            self._move_to_spare_port(name)
+        finally:
+            self.stack.containers.start(name)
 
     def stop(self, name: str, *, seconds: int = STOP_SECONDS) -> None:
         """Stop a service and wait; a node gets PostgreSQL's fast shutdown.

@@ -20,7 +20,7 @@ from haop.project import Project, applied, claims, guard_hold, locks, migration
 from haop.project.audit import record
 from haop.project.placement import PlacementFailed
 from haop.runtimes.base import Step
-from haop.runtimes.compose import bundle, logs, preflight, state_volume
+from haop.runtimes.compose import bundle, logs, preflight, spare_ports, state_volume
 from haop.runtimes.compose.bundle import APPLY
 from haop.runtimes.compose.fence import ContainerFence
 from haop.runtimes.names import is_node
@@ -210,6 +210,15 @@ class ContainerCreator:
         else:
             raise HaopError(f"{name} has no container", hint=only_up("create it"))
 
+    def recreate(self, name: str) -> None:
+        """Replace a stopped node's container by an equal one, with the port that the node has now."""
+        if found := self._containers.inspect(name):
+            self.require_data_in_volumes([name])
+            self.store_definition(name)  # for `ensure`, if this process ends after the removal
+            definition = definitions.from_inspection(self._containers, found)
+            self._containers.remove(name)
+            self._create_from(name, definition)
+
     def start_placeholders(self) -> None:
         """Start the placeholder containers that protect the services' Docker resources from a prune.
 
@@ -249,6 +258,8 @@ class ContainerCreator:
         If its image is gone, it gets the image that now has that name, as a plain container would; for a node, haop
         warns of that.
         """
+        if is_node(self._spec, name) and self._spec.application.shares_machine:
+            definition = spare_ports.with_port(definition, spare_ports.port_of(self._project, name))
         if same := definitions.image(self._containers, definition):
             definitions.create(self._containers, name, definition, same)
             return

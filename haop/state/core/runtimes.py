@@ -119,3 +119,19 @@ PROTECTED_DEFINITIONS = Record(
     about="The definitions of the services for which placeholder containers run.",
     secret=True,
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SparePort:
+    """The port that a node has because its port in `haop.toml` was taken."""
+
+    port: int
+    instead_of: int
+
+
+SPARE_PORTS = Record(
+    "guard/ports.json",
+    dict[str, SparePort],
+    about="The spare port of each node of an adopted cluster whose own port was taken.",
+    deleted=Deleted.WITH_CONFIGURATION,
+)
