@@ -23,10 +23,14 @@ class AdoptionFeature(Feature):
         This covers a removed volume, a renamed or overwritten folder, a service that leads to the wrong cluster, and a
         superuser that haop shares with the application.
         """
+        if cluster.project.spec.application.volumes:
+            from haop.adoption import lone_volume
+
+            lone_volume.notice(cluster)
         adopted_volume.replace_lost(cluster, progress)
         if not cluster.project.spec.application.service:
             return cluster
-        from haop.adoption import after_move, passwords, renamed
+        from haop.adoption import after_move, passwords, renamed, renamed_service
         from haop.application import database_service, gitignore
         from haop.application.adoption_record import AdoptionRecord
 
@@ -41,7 +45,8 @@ class AdoptionFeature(Feature):
         record = AdoptionRecord.read(cluster.project.root)
         if not (record and record.override):
             return cluster
-        return passwords.add_own_superuser(renamed.apply_rename(cluster, record, progress), record)
+        cluster = renamed_service.apply_rename(renamed.apply_rename(cluster, record, progress), progress)
+        return passwords.add_own_superuser(cluster, record)
 
     def before_up_from_backup(self, cluster: Cluster, progress: Progress) -> None:
         """Write the override again, if the application's Compose files lack it."""
@@ -72,6 +77,10 @@ class AdoptionFeature(Feature):
         """Restore the adopted volume's SELinux label, and refuse if the owner has replaced its data directory."""
         adopted_volume.relabel(cluster)
         adopted_volume.require_own_files(cluster)
+        if cluster.project.spec.application.volumes:
+            from haop.adoption import lone_volume
+
+            lone_volume.require_complete(cluster)
 
     def beside_after_up(self, cluster: Cluster) -> None:
         """Rewrite haop's explanatory note in the adopted volume, if the volume's node runs."""

@@ -10,7 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import placeholder_volume
+from haop.adoption import placeholder_volume, renamed_service
 from haop.application import database_image, override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
@@ -53,6 +53,9 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
     client = cluster.runtime.containers(PrimaryEndpoint.name).client
     container = listing.of_service(client, record.override.project.name, record.override.service)
     yield from _service_replaced(record.override, container)
+    if name := renamed_service.new_name(cluster.project, record):
+        message = f"your Compose file has renamed {record.override.service} to {name}; to follow it: haop up"
+        yield _note(code="service-renamed", message=message)
     at = placeholder_volume.deleted_at(cluster, record)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):
         advice = "for an empty one: haop adopt --afresh"
@@ -133,7 +136,7 @@ def _note(*, code: str, message: str) -> Finding:
 def _stopped_with_stack(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not application_stack.stopped_at(cluster.project):
         return
-    if not any(node.service.put_back for node in status.nodes):
+    if not any(node.service.put_back or node.service.has_failed for node in status.nodes):
         override = override_record.override_of(cluster.project)
         command = start_command.command(override) if override else "docker compose up --detach"
         yield _note(code="stopped-with-stack", message=f"the nodes were stopped with your stack; to start: {command}")

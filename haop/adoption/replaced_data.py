@@ -1,5 +1,6 @@
 """`haop adopt --use-files` and `--discard-files`: keep or delete a data directory that the owner has replaced."""
 
+from haop.adoption import lone_volume
 from haop.application import database_service
 from haop.backup import repository
 from haop.backup.config import Archive
@@ -31,6 +32,8 @@ def replaced_node(cluster: Cluster, progress: Progress) -> str:
     if not (node := adopted_volume.put_back(cluster)) and not cluster.runtime.containers("db1").inspect("db1"):
         apply(cluster, progress)  # after `haop down`
         node = adopted_volume.put_back(cluster)
+    if not node and (doubt := lone_volume.doubt(cluster)):
+        return doubt.node
     if not node:
         raise Refused(
             "the adopted volume has the cluster's own files, not a restored copy", hint="see the cluster: haop status"
@@ -47,7 +50,7 @@ def use_files(cluster: Cluster, node: str, progress: Progress) -> tuple[status.A
         HaopError: the files cannot be recovered; the other nodes are unchanged.
     """
     spec, runtime = cluster.project.spec, cluster.runtime
-    others = _others_with_data(cluster, node)
+    others = others_with_data(cluster, node)
     with _Outage(cluster, progress).ended_on_error(), audited(cluster.project, "adopt --use-files", node=node):
         runtime.stop(node)
         with progress.step(f"recover the files in the volume of {node}"):
@@ -76,7 +79,7 @@ def discard_files(cluster: Cluster, node: str, progress: Progress) -> status.Ass
     Raises:
         Refused: no other node has data.
     """
-    if not _others_with_data(cluster, node):
+    if not others_with_data(cluster, node):
         raise Refused(
             "no other node has data: these files are the only ones", hint=Hint("haop adopt --use-files", "adopt")
         )
@@ -99,13 +102,14 @@ class _Outage(outage.Outage):
 
     def start(self) -> None:
         adopted_volume.require_own_files(cluster := self.cluster)
+        lone_volume.require_complete(cluster)
         _start(cluster, self.progress)
 
     def remedy(self) -> str:
         return Hint("remove the cause, then see what is left to do: haop up", "up")
 
 
-def _others_with_data(cluster: Cluster, node: str) -> list[str]:
+def others_with_data(cluster: Cluster, node: str) -> list[str]:
     """Return the other nodes that have a data directory, the primary first."""
     roles = {each.name: cluster.engine.role_on_disk(each.name) for each in cluster.project.spec.nodes}
     return sorted((name for name in roles if name != node and roles[name]), key=lambda n: roles[n] is not Role.PRIMARY)

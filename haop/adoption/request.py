@@ -7,6 +7,7 @@ from shlex import quote
 
 from haop.adoption import adopt, afresh, repair, replaced_data, summary
 from haop.adoption.facts import AdoptionPlan
+from haop.adoption.lone_volume import MayLackCommits
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
@@ -114,6 +115,18 @@ def replace_data(cluster: Cluster, action: str, named: str | None, operator: Ope
     replace(cluster, operator, dry_run=dry_run)
 
 
+def use_lone_volume(cluster: Cluster, doubt: MayLackCommits, operator: Operator) -> Assessment:
+    """Ask whether `haop up` may go on from a volume that may lack commits, do so, and return the cluster's status."""
+    if not (operator.assumes_yes or operator.can_answer):
+        raise doubt
+    operator.warn(doubt.message)
+    try:
+        operator.confirm("Go on from these data?")
+    except Refused as error:
+        raise Refused(error.message, hint=doubt.hint) from error
+    return replaced_data.use_files(Cluster.of(load(cluster.project.root)), doubt.node, operator)[0]
+
+
 def _afresh(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     record, service = afresh.plan(cluster)
     operator.remark(
@@ -135,9 +148,8 @@ def _use_files(cluster: Cluster, operator: Operator, *, dry_run: bool) -> None:
     node = replaced_data.replaced_node(cluster, operator)
     volume = cluster.project.spec.application.volumes[node]
     operator.remark(f"plan: restore the cluster from the files in {volume}, and clone the other nodes from them")
-    operator.remark(
-        "what was written after they were copied is no longer in the database; another node keeps it in a folder"
-    )
+    kept = "; another node keeps it in a folder" if replaced_data.others_with_data(cluster, node) else ""
+    operator.remark(f"what was written after they were copied is no longer in the database{kept}")
     if dry_run:
         return
     operator.confirm("Restore from these files?")

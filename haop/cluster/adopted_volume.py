@@ -7,10 +7,11 @@ from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.service import State
-from haop.model.status import ClusterStatus, replaced_data_error
+from haop.model.status import ClusterStatus, Unreachable, replaced_data_error
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
+_UNDEFINED_FILE = "58P01"
 _COUNT_STOP = '[ ! -e "$0" ] || sh "$0" stop'  # a node of an earlier release lacks the script
 
 
@@ -109,6 +110,19 @@ def put_back(cluster: Cluster) -> str | None:
         if found.put_back or (is_stopped and run(cluster, node, "examine")):
             return node
     return None
+
+
+def notice_put_back(cluster: Cluster, status: ClusterStatus) -> bool:
+    """Examine a node whose files seem damaged or gone, and return whether they turn out to have been put back.
+
+    A node examines its volume when it starts. Files that are replaced while it runs look like a failed disk.
+    """
+    for node in map(status.node, cluster.project.spec.application.volumes):
+        is_lost = node.service.needs_rebuild and node.service.state is State.STOPPED
+        if not node.service.put_back and (is_lost or (isinstance(node, Unreachable) and node.code == _UNDEFINED_FILE)):
+            with tolerated(f"the volume of {node.name} was not examined"):
+                return bool(run(cluster, node.name, "examine"))
+    return False
 
 
 def require_own_files(cluster: Cluster) -> None:

@@ -34,6 +34,14 @@ def of_service(client: docker.APIClient, project: str, service: str) -> Entry | 
     return next(iter(existing(client, listed)), None)
 
 
+def by_address(client: docker.APIClient) -> dict[str, Entry]:
+    """Return the running containers by each of their IP addresses."""
+    with translate_errors("list containers"):
+        listed = client.containers()
+    networks = ((each, (each["NetworkSettings"] or {}).get("Networks") or {}) for each in listed)
+    return {network["IPAddress"]: each for each, attached in networks for network in attached.values()}
+
+
 def inspected(client: docker.APIClient, listed: Iterable[Entry]) -> Iterator[tuple[Entry, dict[str, Any]]]:
     """Pair each listed container with its details, unless the container is gone."""
     for entry in listed:

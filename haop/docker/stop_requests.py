@@ -2,7 +2,7 @@
 
 import signal
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 
@@ -12,7 +12,7 @@ from haop.docker.exits import close_when
 from haop.model.service import Request
 
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
-_REPLACES = "com.docker.compose.replace"
+_REPLACES, _NOT_ONEOFF = "com.docker.compose.replace", "com.docker.compose.oneoff=False"
 
 
 def stop_requests(project: str, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
@@ -39,7 +39,7 @@ def adopted_service_requests(cluster: str, until: threading.Event) -> Iterator[t
     The first item is always a start, although there may have been none.
     """
     filters = {
-        "label": [f"{ADOPTED_SERVICE_OF}={cluster}", "com.docker.compose.oneoff=False"],
+        "label": [f"{ADOPTED_SERVICE_OF}={cluster}", _NOT_ONEOFF],
         "event": ["kill", "start"],
     }
     with closing(connect()) as client, translate_errors("read Docker's events"):
@@ -53,5 +53,13 @@ def adopted_service_requests(cluster: str, until: threading.Event) -> Iterator[t
             at = datetime.fromtimestamp(event["timeNano"] / 1e9, UTC)
             if event["Action"] == "start":
                 yield Request.START, at
-            elif attributes.get("signal") == str(int(signal.SIGINT)):
+            elif attributes.get("signal") == str(int(signal.SIGINT)) and not _has_successor(cluster, attributes):
                 yield Request.STOP, at
+
+
+def _has_successor(cluster: str, labels: Mapping[str, str]) -> bool:
+    """Return whether the adopted service runs under another name, so that this container is only an orphan."""
+    wanted = [f"{ADOPTED_SERVICE_OF}={cluster}", f"{_PROJECT}={labels.get(_PROJECT)}", _NOT_ONEOFF]
+    with closing(connect()) as client:
+        running = client.containers(filters={"label": wanted})
+    return any(each["Labels"].get(_SERVICE) != labels.get(_SERVICE) for each in running)

@@ -11,7 +11,16 @@ from typing import TypeAlias
 
 from haop import catalogue
 from haop.catalogue import inhibition
-from haop.cluster import Cluster, access, capacity, disks, missing_resources, stopped_services
+from haop.cluster import (
+    Cluster,
+    access,
+    adopted_volume,
+    busy_clients,
+    capacity,
+    disks,
+    missing_resources,
+    stopped_services,
+)
 from haop.cluster.feature import Feature, features
 from haop.engines import blindness
 from haop.engines.nodes import observe_servers
@@ -97,6 +106,8 @@ def _observe(cluster: Cluster, *, whole: bool) -> Assessment:
             if not any(status.reachable):
                 raise
             return _assess(cluster, status, _reason(error), whole=whole)
+        if whole and adopted_volume.notice_put_back(cluster, status):
+            status = cluster.engine.observe()
         return _assess(cluster, status, None, whole=whole)
 
 
@@ -138,6 +149,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     if whole:
         findings = tuple(stopped_services.explained(cluster, status, findings))
         findings = tuple(missing_resources.explained(spec, status, findings, missing))
+        findings = tuple(busy_clients.named(cluster, findings))
     findings = inhibition.apply(findings)
     with suppress(OSError):
         findings = tuple(unfinished.with_usable_hints(cluster.project, findings))

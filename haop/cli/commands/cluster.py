@@ -79,6 +79,7 @@ def up(
       haop up --from-backup --to-time "2026-01-31 12:00"
     """
     defer_collection()
+    from haop.adoption.lone_volume import MayLackCommits
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
@@ -123,7 +124,12 @@ def up(
             terminal.warn(finding.message)
     else:
         images.before_plan(cluster, terminal)
-        assessment = operation(cluster, terminal, terminal.consent, prune=prune, accept_loss=accept_loss)
+        try:
+            assessment = operation(cluster, terminal, terminal.consent, prune=prune, accept_loss=accept_loss)
+        except MayLackCommits as doubt:
+            from haop.adoption.request import use_lone_volume
+
+            assessment = use_lone_volume(cluster, doubt, terminal)
     try:
         show(results.started(cluster, assessment), as_json)
     finally:  # also if the cluster is degraded

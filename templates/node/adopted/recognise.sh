@@ -70,6 +70,14 @@ examine() {
     echo put-back
 }
 
+doubt() {
+    if [ -e "$place/INCOMPLETE.txt" ]; then head -n 1 "$place/INCOMPLETE.txt"
+    elif [ -e "$data.fence" ]; then echo "another node had replaced $HAOP_NODE, or was about to"
+    elif [ -e "$data/standby.signal" ]; then echo "$HAOP_NODE was a standby, which has every commit only if it was streaming when the cluster was stopped"
+    elif [ -e "$data/postmaster.pid" ]; then echo "$HAOP_NODE was not shut down; a copy from while it ran may also be corrupt"
+    fi
+}
+
 stop() { is_put_back || count_start; }
 
 start() {

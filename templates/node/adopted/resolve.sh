@@ -31,6 +31,7 @@ stage() {
 # The files get a timeline of their own: the archive and the endpoint have seen later WAL on theirs. Single-user mode
 # needs no role, and older files may lack haop's.
 use() {  # the highest timeline so far, a note for the history file
+    if grep -qs rewinding "$data.fence"; then fail "an interrupted rewind has left these files unusable"; fi
     stage
     cd "$staged"
     touch postgresql.auto.conf
