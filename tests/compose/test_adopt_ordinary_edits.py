@@ -241,6 +241,12 @@ def test_the_folder_and_the_volume_are_enough_to_go_on(haop, folder):
         move(stack, beside=beside)
         assert ((done := haop("up")).code, "may lack commits: db1 was a standby" in done.err) == (2, True), done
         assert stack.cluster.runtime.state("db1").state is State.STOPPED
-        assert "may lack commits" in succeed(haop, "up", "--yes").err
+
+        # A recovery that fails keeps the only copy, and its hint goes on from there.
+        (settings := folder / "pg/haop/postgresql.auto.conf").write_text("include 'missing'\n")
+        assert ((done := haop("up", "--yes")).code, "may lack commits" in done.err) == (1, True), done
+        assert "--use-files" in done.err
+        (folder / "pg/haop.restored" / settings.name).write_text("")
+        succeed(haop, "adopt", "--use-files", "--yes")
         stack.compose("up", "--detach", "--wait")
         assert stack.sql(ROWS) == "1000"

@@ -32,6 +32,7 @@ stage() {
 # needs no role, and older files may lack haop's.
 use() {  # the highest timeline so far, a note for the history file
     if grep -qs rewinding "$data.fence"; then fail "an interrupted rewind has left these files unusable"; fi
+    replace_file "$data.fence" put-back  # else after a failure the node would start, and delete the staged files
     stage
     cd "$staged"
     touch postgresql.auto.conf
