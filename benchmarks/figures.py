@@ -180,6 +180,17 @@ TABLES = {
             "names": ("processor time to record the names of 500 tables once", "{:.2f} s"),
         },
     ),
+    "undo": Table(
+        "",
+        {"100000": "100,000 rows", "1000000": "1,000,000"},
+        {
+            "restore": ("restore of the table", "{:.1f} s"),
+            "undo": ("restore with `--undo`; its ratio to that", "{:.1f} s; {:.2f}"),
+            "file": ("its file; the ratio of both together", "{:.1f} s; {:.2f}"),
+            "mistake": ("the mistaken `UPDATE` itself", "{:.1f} s"),
+            "memory": ("peak memory of haop with `--undo`", "{:.0f} MiB"),
+        },
+    ),
 }
 
 
