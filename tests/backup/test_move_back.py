@@ -241,8 +241,8 @@ def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) 
     printed = shop.restore(mistake, "--table", "guests")
     assert re.findall("not restored: (.*)", printed) == [
         "dependent views: public.above, public.calm, public.taken",
-        "foreign keys: guests_room_fkey on public.adopted_endpoints",
-        "grants: public.adopted_endpoints to temp",
+        "foreign keys: guests_room_fkey on public.guests",
+        "grants: public.guests to temp",
     ]
     shop.move_back(printed)
     assert shop.sql("SELECT viewowner FROM pg_views WHERE viewname = 'used'") == [("postgres",)]
@@ -306,7 +306,8 @@ def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database)
         assert not re.search("not restored|SET SCHEMA", printed), printed
 
 
-def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shop: Database) -> None:
+def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shared: Cluster) -> None:
+    shop = new_database(shared, "reset", "shop")
     tables = "CREATE TABLE users (id int PRIMARY KEY); CREATE TABLE posts (author int REFERENCES users)"
     shop.create(f"{tables}; CREATE TABLE tags (id int)")
     printed = shop.restore(f"DROP TABLE users, posts, tags; {tables}", "--schema", "public")

@@ -171,6 +171,12 @@ def test_choice_goes_to_the_first_commit_of_a_burst(archive, choose):
             id="during a long job",
         ),
         pytest.param(
+            [*(at(n, Kind.TRUNCATED, "staging") for n in range(99)), at(99, Kind.DROPPED, "a")],
+            "",
+            ["restore --undo 0/1000..0/1062", "restore --table public.a --before 0/1063"],
+            id="during a job that truncates",
+        ),
+        pytest.param(
             [at(0, Kind.DROPPED, "a"), at(1, Kind.DROPPED, "b")], "ab", ["restore --before 0/1000"], id="reset"
         ),
         pytest.param(

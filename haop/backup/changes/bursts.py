@@ -34,6 +34,7 @@ class Burst:
         self._changes: dict[object, Change] = {}
         self._names: dict[int | None, TableName | None] = {}
         self._works: set[_Work] = set()
+        self._last_new_work = first.time
         self.add(first)
 
     @property
@@ -58,7 +59,9 @@ class Burst:
         self.commits += 1
         self.is_structural |= _is_structural(transaction)
         self.has_bookkeeping |= _is_bookkeeping(transaction)
-        self._works.add(_work(transaction))
+        if (work := _work(transaction)) not in self._works and self.existed_before(_largest(transaction)):
+            self._works.add(work)
+            self._last_new_work = transaction.time
         for change in transaction.changes:
             # A table without a name was renamed since the last list of names, most likely by an earlier commit.
             self._names.setdefault(change.oid, change.table or (change.earlier_name if self.commits > 1 else None))
@@ -72,11 +75,14 @@ class Burst:
             return False
         if Kind.DROPPED_DATABASE in {own.kind, other.kind}:
             return False
+        is_known = _work(transaction) in self._works or not self.existed_before(_largest(transaction))
+        if transaction.time - self._last_new_work > _JOB and not is_known:
+            return False
         pause = transaction.time - self.last.time
         if self.is_structural and _is_structural(transaction):
             is_framework = self.has_bookkeeping or _is_bookkeeping(transaction)
             return pause <= (_FRAMEWORK_PAUSE if is_framework else DEFINITION_PAUSE)
-        return pause <= _ROW_PAUSE and (self.last.time - self.first.time < _JOB or _work(transaction) in self._works)
+        return pause <= _ROW_PAUSE
 
 
 @dataclass(slots=True)

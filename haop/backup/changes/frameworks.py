@@ -3,24 +3,18 @@
 A framework writes a few rows there in commits of their own. Without those commits, a mistake cannot be undone whole.
 """
 
-import re
-
-_MIGRATIONS = re.compile(
-    r"(.*_)?(migrations|migration_versions)|alembic_version|flyway_schema_history|databasechangelog|sequelizemeta"
-    r"|__efmigrationshistory|goose_db_version",
-    re.IGNORECASE,
-)
+_MIGRATIONS = {
+    "django_migrations", "alembic_version", "_prisma_migrations", "schema_migrations", "migrations", "knex_migrations",
+    "__drizzle_migrations", "SequelizeMeta", "flyway_schema_history", "databasechangelog", "__EFMigrationsHistory",
+    "doctrine_migration_versions", "goose_db_version",
+}  # fmt: skip
 CONTENT_TYPES = "django_content_type"  # a migration that renames a model updates its row
 _REFILLED = {CONTENT_TYPES, "auth_permission", "django_site"}
 
 
 def has_migrations(table: str) -> bool:
-    """Return whether a table has a row for each applied migration.
-
-    >>> [has_migrations(name) for name in ("django_migrations", "_prisma_migrations", "migrations", "immigrations")]
-    [True, True, True, False]
-    """
-    return bool(_MIGRATIONS.fullmatch(table))
+    """Return whether a table has a row for each applied migration."""
+    return table in _MIGRATIONS
 
 
 def is_refilled(table: str) -> bool:

@@ -7,7 +7,7 @@ from haop.operations.up import up
 from tests import support
 from tests.backup.mistakes import statements
 from tests.backup.mistakes.history import CREATE_CHECKSUM
-from tests.backup.mistakes.ledger import Table, quoted
+from tests.backup.mistakes.ledger import Effect, Table, quoted
 from tests.backup.mistakes.statements import HARMLESS, MISTAKES, any_table, named, new_name, new_qualified_name
 from tests.backup.support import switch_wal
 from tests.support import Quiet
@@ -223,6 +223,18 @@ def index(history, database):
     _run_each(history, database, f"CREATE INDEX amounts ON {table} (amount)", drop)
 
 
+def copy_and_delete(history, database):
+    """COPY writes many rows with one record."""
+    with history.transaction(database) as session:
+        table = statements.create_table(session)
+    with history.transaction(database) as session:
+        statements.delete(session, table, "true")
+        with session.link.cursor().copy(f"COPY {table} (id, part) FROM STDIN".encode()) as copy:
+            for number in range(300):
+                copy.write_row((number + 1, 0))
+        session.effects.append(Effect("inserted", table.oid, 300))
+
+
 def drop_parts(history, database, relkind):
     """A rebuilt index is dropped, too, but is no mistake."""
     table = _committed_table(history, database, relkind)
@@ -319,7 +331,7 @@ _COMMANDS = ("VACUUM FULL {}", "VACUUM FULL", "REINDEX TABLE {}", "REINDEX TABLE
 STEPS = (
     rollback, many_savepoints, two_phases, long_transaction, threshold, attach_and_detach, drop_schema, temporary_table,
     view, materialized_view, sequence, index, vacuum_empty_table, unrecorded_name, rename_database, swap_databases,
-    drop_database, truncate_locked_table, alter_new_partitioned_table,
+    drop_database, truncate_locked_table, alter_new_partitioned_table, copy_and_delete,
     *(partial(drop_parts, relkind=relkind) for relkind in "rp"),
     *(partial(maintenance, command=command) for command in _COMMANDS),
 )  # fmt: skip
