@@ -33,6 +33,7 @@ FEATURES = [
     "haop.monitoring",
     "haop.upgrade",
     "haop.adoption",
+    "haop.drift",
     "haop.application",
     "haop.file_sync",
     "haop.file_backup",

@@ -16,7 +16,6 @@ from pathlib import Path
 from haop.adoption import (
     accounts,
     dump,
-    findings,
     override_setup,
     placeholder_volume,
     plan,
@@ -140,15 +139,8 @@ def _execute(
         record = record.save(folder, done=True)
         if record.override and not record.is_marked:
             placeholder_volume.mark(cluster, record)
-        with alongside(lambda: _cache_declared_image(cluster, record)):
-            apply(Cluster.of(load(folder)), NO_PROGRESS, {})  # `haop join` needs the applied record
+        apply(Cluster.of(load(folder)), NO_PROGRESS, {})  # `haop join` needs the applied record
     return assessment
-
-
-def _cache_declared_image(cluster: Cluster, record: AdoptionRecord) -> None:
-    """Cache the image that the adopted service declares, so that `haop status` need not ask Compose."""
-    if record.override:
-        findings.declared_image(cluster.project, record.override)
 
 
 def _take_over(

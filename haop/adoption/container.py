@@ -11,6 +11,7 @@ from typing import Any
 import docker
 from docker.errors import APIError, NotFound
 
+from haop.adoption import container_settings
 from haop.adoption.facts import MOVED_NOTE, OldContainer, OldServer
 from haop.adoption.service_keys import READ_VARIABLES
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
@@ -99,17 +100,8 @@ class OldContainerClient:
     def _describe(self, found: Mapping[str, Any]) -> OldContainer:
         config, host, labels = found["Config"], found["HostConfig"], found["Config"]["Labels"] or {}
         environment = dict(_variables(config))
-        mounts = tuple(
-            Mount(
-                m.get("Name") or m["Source"],
-                m["Destination"],
-                anonymous=bool(re.fullmatch("[0-9a-f]{64}", m.get("Name", ""))),
-                read_only=not m["RW"],
-                is_private="Z" in m.get("Mode", "").split(","),
-            )
-            for m in found["Mounts"]
-            if m["Type"] in {"volume", "bind"}
-        )
+        settings = container_settings.of_container(found)
+        mounts = settings.mounts
         state, neighbours = found["State"], self._neighbours(found)
         running = state["Running"] and not state["Paused"] and not state["Restarting"]
         environment |= self._variables_from_files(found["Id"], environment) if running else {}
@@ -138,13 +130,13 @@ class OldContainerClient:
             host_network=host["NetworkMode"] == "host",
             has_health_check=((config.get("Healthcheck") or {}).get("Test") or ["NONE"]) != ["NONE"],
             own_environment={name: value for name, value in environment.items() if of_image.get(name) != value},
-            memory=host["Memory"] or 0,
-            cpus=(host["NanoCpus"] or 0) / 1e9,
-            shm_size=host["ShmSize"] or 0,
+            memory=settings.memory,
+            cpus=settings.cpus,
+            shm_size=settings.shm_size,
             networks=self._networks(found),
-            extra_hosts=tuple(host["ExtraHosts"] or ()),
-            dns=tuple(host["Dns"] or ()),
-            dns_search=tuple(host["DnsSearch"] or ()),
+            extra_hosts=settings.extra_hosts,
+            dns=settings.dns,
+            dns_search=settings.dns_search,
             network_users=self._network_users(found),
             socket_users=self._socket_users(found["Id"], mounts),
             neighbours=_names(neighbours),

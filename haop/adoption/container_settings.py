@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.adoption import service_keys
-from haop.adoption.facts import OldContainer, OldServer, Remark
+from haop.adoption.facts import ContainerSettings, OldContainer, OldServer, Remark
 from haop.adoption.service_keys import KeyHandling
 from haop.application.adoption_record import AdoptedVolume, Mount
 from haop.model.config.sections import CONTAINER_SETTINGS, SERVER_ENV, ComposeSpec
@@ -20,7 +20,33 @@ _DEFAULT_SHM_BYTES = 2**28
 VALID_IN_ENV = re.compile(r"[^\x00-\x1f]*[^\\\x00-\x1f]")
 
 
-def carry_over(compose: ComposeSpec, old: OldContainer, server: OldServer, data_volume: AdoptedVolume) -> ComposeSpec:
+def of_container(found: Mapping[str, Any]) -> ContainerSettings:
+    """Return the limits, mounts and DNS settings in a result of `docker inspect`."""
+    host = found["HostConfig"]
+    return ContainerSettings(
+        mounts=tuple(
+            Mount(
+                m.get("Name") or m["Source"],
+                m["Destination"],
+                anonymous=bool(re.fullmatch("[0-9a-f]{64}", m.get("Name", ""))),
+                read_only=not m["RW"],
+                is_private="Z" in m.get("Mode", "").split(","),
+            )
+            for m in found["Mounts"]
+            if m["Type"] in {"volume", "bind"}
+        ),
+        memory=host["Memory"] or 0,
+        cpus=(host["NanoCpus"] or 0) / 1e9,
+        shm_size=host["ShmSize"] or 0,
+        extra_hosts=tuple(host["ExtraHosts"] or ()),
+        dns=tuple(host["Dns"] or ()),
+        dns_search=tuple(host["DnsSearch"] or ()),
+    )
+
+
+def carry_over(
+    compose: ComposeSpec, old: ContainerSettings, data_volume: AdoptedVolume, *, connects_out: bool
+) -> ComposeSpec:
     """Return the table `[compose]` with the old container's limits, mounts, networks and DNS settings."""
     return replace(
         compose,
@@ -28,20 +54,31 @@ def carry_over(compose: ComposeSpec, old: OldContainer, server: OldServer, data_
         cpus=old.cpus or None,
         shm_size=f"{max(old.shm_size, _DEFAULT_SHM_BYTES) >> 20}m",
         volumes=tuple(
-            _volume_entry(mount) for mount in _other_mounts(old, server, data_volume) if _is_carried(mount, data_volume)
+            _volume_entry(mount) for mount in _other_mounts(old, data_volume) if _is_carried(mount, data_volume)
         ),
         # A node on the application's network keeps `docker compose down` from removing it.
-        networks=tuple(old.networks) if server.connects_out else (),
+        networks=tuple(old.networks) if connects_out else (),
         extra_hosts=old.extra_hosts,
         dns=old.dns,
         dns_search=old.dns_search,
     )
 
 
-def env_entries(old: OldContainer) -> dict[str, str]:
+def env_entries(old: ContainerSettings) -> dict[str, str]:
     """Return the `.env` entries that pass the old container's variables to the servers. They may be secret."""
     found = service_keys.server_variables(old.own_environment).items()
     return {SERVER_ENV + name: value for name, value in found if _is_storable(name, value)}
+
+
+def mounts_left(old: ContainerSettings, data_volume: AdoptedVolume) -> list[Mount]:
+    """Return the mounts that the server may need, and that the nodes cannot get."""
+    return [mount for mount in _other_mounts(old, data_volume) if not _is_carried(mount, data_volume)]
+
+
+def variables_left(old: ContainerSettings) -> dict[str, str]:
+    """Return the variables that the server may need, and that `.env` cannot hold."""
+    own = service_keys.server_variables(old.own_environment)
+    return {name: value for name, value in own.items() if value and not _is_storable(name, value)}
 
 
 def remarks(
@@ -51,9 +88,7 @@ def remarks(
 
     `config` is the Compose service, if it is adopted in place.
     """
-    left = [mount.at for mount in _other_mounts(old, server, data_volume) if not _is_carried(mount, data_volume)]
-    own = service_keys.server_variables(old.own_environment)
-    lost = [name for name, value in own.items() if value and not _is_storable(name, value)]
+    left, lost = [mount.at for mount in mounts_left(old, data_volume)], variables_left(old)
     limits = [f"memory {compose.memory}" if old.memory else "", f"cpus {old.cpus:g}" if old.cpus else ""]
     limits += [f"shm_size {compose.shm_size}" if old.shm_size > _DEFAULT_SHM_BYTES else ""]
     carried = [f"{key} {', '.join(getattr(compose, key))}" for key in CONTAINER_SETTINGS if getattr(compose, key)]
@@ -82,9 +117,7 @@ def remarks(
             message=f"the nodes do not get these mounts: {', '.join(left)}",
             hint="check whether archive_command or another setting needs them",
         )
-    if private := [
-        m.at for m in _other_mounts(old, server, data_volume) if m.is_private and _is_carried(m, data_volume)
-    ]:
+    if private := [m.at for m in _other_mounts(old, data_volume) if m.is_private and _is_carried(m, data_volume)]:
         yield Remark(
             code="private-mounts",
             message=f"with SELinux the nodes cannot use these mounts, which have the option Z: {', '.join(private)}",
@@ -119,14 +152,15 @@ def _networks_as_toml(old: OldContainer) -> str:
     return str(list(old.networks)).replace("'", '"')
 
 
-def _other_mounts(old: OldContainer, server: OldServer, data_volume: AdoptedVolume) -> list[Mount]:
+def _other_mounts(old: ContainerSettings, data_volume: AdoptedVolume) -> list[Mount]:
+    data = str(PurePosixPath(data_volume.mount, data_volume.before))
     return [
         mount
         for mount in old.mounts
         if mount.at != data_volume.mount
         and not (mount.anonymous and mount.at.startswith(_NODE_MOUNT_POINTS))  # the image declares it
         and not _is_below(mount.at, *_UNUSED)
-        and not (mount.at.endswith(".conf") and _is_below(mount.at, server.data))
+        and not (mount.at.endswith(".conf") and _is_below(mount.at, data))
     ]
 
 

@@ -14,7 +14,22 @@ from haop.operations.init import Protection
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OldContainer:
+class ContainerSettings:
+    """The settings of a container that the nodes can get."""
+
+    mounts: tuple[Mount, ...] = ()
+    own_environment: Mapping[str, str] = field(repr=False, default_factory=dict)  # what its image does not set
+    memory: int = 0  # its limits; 0: none
+    cpus: float = 0.0
+    shm_size: int = 0
+    networks: Mapping[str, bool] = field(default_factory=dict)  # and whether each is internal; without Docker's own
+    extra_hosts: tuple[str, ...] = ()
+    dns: tuple[str, ...] = ()
+    dns_search: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OldContainer(ContainerSettings):
     """The container that runs the existing database."""
 
     id: str
@@ -32,19 +47,10 @@ class OldContainer:
     environment: Mapping[str, str] = field(repr=False)
     password: str = field(repr=False, default="")  # the one that the database was initialised with
     variables: tuple[str, ...] = field(repr=False, default=())  # values in the containers of its Compose project
-    mounts: tuple[Mount, ...] = ()
     published: Mapping[int, tuple[str, int]] = field(default_factory=dict)  # container port to host address and port
     is_public: bool = False  # a port is published beyond loopback
     host_network: bool = False
     has_health_check: bool = False  # its own, or that of its image
-    own_environment: Mapping[str, str] = field(repr=False, default_factory=dict)  # what its image does not set
-    memory: int = 0  # its limits; 0: none
-    cpus: float = 0.0
-    shm_size: int = 0
-    networks: Mapping[str, bool] = field(default_factory=dict)  # and whether each is internal; without Docker's own
-    extra_hosts: tuple[str, ...] = ()
-    dns: tuple[str, ...] = ()
-    dns_search: tuple[str, ...] = ()
     network_users: tuple[str, ...] = ()  # running containers that share its network namespace
     socket_users: Mapping[str, tuple[str, ...]] = field(repr=False, default_factory=dict)  # with their variables
     neighbours: tuple[str, ...] = ()  # running containers on its networks

@@ -3,7 +3,6 @@
 A note has its advice in the message: with a hint it would change the exit code of `haop status --strict`.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -11,17 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from haop.adoption import placeholder_volume, renamed_service
-from haop.application import database_image, override_file, override_record, override_text, relocation, start_command
+from haop.application import override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cluster import Cluster, adopted_volume
 from haop.docker import listing
 from haop.docker.containers import ADOPTED_SERVICE_OF
-from haop.docker.registry import tag_of
 from haop.endpoint.config import PrimaryEndpoint
-from haop.errors import HaopError
 from haop.guard import application_stack
-from haop.model.config.spec import node_image
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
@@ -33,7 +29,7 @@ _REMOVAL_SHOWN = timedelta(days=1)
 
 
 def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Yield the findings about the adopted service: its container, override, image, volume and passwords.
+    """Yield the findings about the adopted service: its container, override, volume and passwords.
 
     The guard has no adoption record, and sees only stopped nodes, outdated clients and differing passwords.
     """
@@ -62,7 +58,6 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
         yield _note(
             code="data-kept", message=f"docker compose down --volumes has deleted no data of the database; {advice}"
         )
-    yield from _image_changed(cluster, record, record.override)
 
 
 def hosts_override_findings(project: Project) -> Iterator[Finding]:
@@ -188,31 +183,3 @@ def _service_replaced(override: Override, container: Mapping[str, Any] | None) -
         yield _note(
             code="lines-missing", message=f"{missing}; before the next docker compose up, run: haop adopt {service}"
         )
-
-
-def _image_changed(cluster: Cluster, record: AdoptionRecord, override: Override) -> Iterator[Finding]:
-    spec, image = cluster.project.spec, declared_image(cluster.project, override)
-    if (
-        not image
-        or image in {record.image, node_image(spec)}
-        or ("@" not in image and tag_of(image) == tag_of(node_image(spec)))
-    ):
-        return
-    named = re.search(r"(?:^|pg)(\d\d)(?!\d)", (tag_of(image) or "").rpartition(":")[2])
-    major = int(named[1]) if named else spec.postgres
-    if major < spec.postgres or (
-        major == spec.postgres and not record.image
-    ):  # upgraded; or adopted by an earlier release
-        return
-    yield _note(
-        code="image-changed",
-        message=f"your Compose file has the image {image} for {override.service}, but the nodes keep theirs; "
-        f"to change that: haop upgrade {f'--to {major} ' if major != spec.postgres else ''}--image {image}",
-    )
-
-
-def declared_image(project: Project, override: Override) -> str | None:
-    """Return the service's image without the override; None if it is built, or the Compose files are unreadable."""
-    with suppress(HaopError, OSError):  # only for a note; Compose reports its broken files
-        return database_image.declared_image(project, override)
-    return None

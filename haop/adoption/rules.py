@@ -44,7 +44,7 @@ PLAIN_DEFAULTS = {
 # health check, the backup service, the link of a follower, the exporter, and a command.
 OWN_CONNECTIONS = 12
 _LOGS_LOCK_WAITS_SINCE = 19
-_SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
+SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,9 +91,7 @@ def build_plan(
         accepted = {name: value for name, value in server.settings.items() if name not in dump.rejected}
         server = replace(server, settings=accepted, checksums=True)
     parameters, dropped = carried_settings(server, nodes=len(choices.ports))
-    defaults = PLAIN_DEFAULTS | ({"log_lock_waits": "on"} if server.major >= _LOGS_LOCK_WAITS_SINCE else {})
-    parameters |= {name: value for name, value in defaults.items() if name not in parameters}
-    parameters["max_connections"] = str(max_connections(parameters) + OWN_CONNECTIONS)
+    parameters = as_in_plain_container(parameters, server.major)
     compose = ComposeSpec(
         image=dump.image if dump else choices.image or old.image, platform=choices.service.get("platform")
     )
@@ -108,7 +106,7 @@ def build_plan(
         database=database.name,
         owner=owner,
         parameters=parameters,
-        compose=container_settings.carry_over(compose, old, server, data_volume),
+        compose=container_settings.carry_over(compose, old, data_volume, connects_out=server.connects_out),
         endpoint=_endpoint(old, server, choices) if choices.in_place else ProxySpec(port=0, replica_port=0),
     )
     roles = dict(zip(_KEYS, ("postgres", owner), strict=True))
@@ -179,8 +177,14 @@ def _endpoint(old: OldContainer, server: OldServer, choices: Choices) -> ProxySp
 
 def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], list[str]]:
     """Return the old server's settings for `[postgres.parameters]`, and the names of the settings that are dropped."""
+    kept, dropped = split_settings(server.settings, nodes)
+    return kept | ({} if server.checksums else {"wal_log_hints": "on"}), dropped
+
+
+def split_settings(settings: Mapping[str, str], nodes: int) -> tuple[dict[str, str], list[str]]:
+    """Return the settings that `[postgres.parameters]` can have, and the names of those that haop sets itself."""
     kept, dropped = {}, []
-    for name, value in server.settings.items():
+    for name, value in settings.items():
         key = name.lower()
         is_too_low = key in _SENDERS and value.isdigit() and int(value) < 2 * nodes + 4
         if key == "wal_level" and value.lower() == "logical":
@@ -190,14 +194,19 @@ def carried_settings(server: OldServer, nodes: int) -> tuple[dict[str, str], lis
                 dropped.append(key)
         else:
             kept[key] = value
-    if not server.checksums:
-        kept["wal_log_hints"] = "on"
     return kept, dropped
+
+
+def as_in_plain_container(settings: Mapping[str, str], major: int) -> dict[str, str]:
+    """Return the `[postgres.parameters]` with these settings, and otherwise with PostgreSQL's defaults."""
+    defaults = PLAIN_DEFAULTS | ({"log_lock_waits": "on"} if major >= _LOGS_LOCK_WAITS_SINCE else {})
+    parameters = {**settings, **{name: value for name, value in defaults.items() if name not in settings}}
+    return parameters | {"max_connections": str(max_connections(parameters) + OWN_CONNECTIONS)}
 
 
 def shown_settings(spec: ClusterSpec) -> dict[str, str]:
     """Return the cluster's PostgreSQL settings for display, hiding the values that seem to be secret."""
-    return {name: _HIDDEN if _SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
+    return {name: _HIDDEN if SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
 
 
 def _application_role(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
@@ -363,9 +372,9 @@ def _service_remarks(old: OldContainer, server: OldServer, spec: ClusterSpec, ch
     )
     yield Remark(
         code="service-settings",
-        message=f"image, command and POSTGRES_* of {old.service} in your Compose file no longer decide how "
-        "PostgreSQL runs",
-        hint=Hint("change haop.toml, then: haop up", "up"),
+        message=f"haop.toml decides how PostgreSQL runs; haop status names later edits of {old.service}, such as "
+        "of its command or its limits",
+        hint=Hint("to carry such edits over: haop up --carry-edits", "up"),
     )
 
 
@@ -462,7 +471,7 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
     """Yield remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.collation_matches]
-    hidden = [name for name in spec.parameters if _SECRET_SETTING.fullmatch(name)]
+    hidden = [name for name in spec.parameters if SECRET_SETTING.fullmatch(name)]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
     if others:
         yield Remark(

@@ -42,7 +42,7 @@ def renew_container(cluster: Cluster, progress: Progress) -> None:
         ENDPOINT.after_up(cluster, progress)
     elif found and _needs_replacement(cluster, override, found["Labels"], has_new_override=has_new_override):
         with progress.step(f"replace the container of {override.service}"):
-            _replace_container(cluster, override, progress, is_running=found["State"] == "running")
+            replace_container(cluster, override, progress, is_running=found["State"] == "running")
     if record and (is_lost or not record.is_marked):
         placeholder_volume.mark(cluster, replace(record, override=override_record.override_of(project)))
 
@@ -61,7 +61,8 @@ def _needs_replacement(
     return version < spec.postgres or (has_new_override and version > spec.postgres)
 
 
-def _replace_container(cluster: Cluster, override: Override, progress: Progress, *, is_running: bool) -> None:
+def replace_container(cluster: Cluster, override: Override, progress: Progress, *, is_running: bool) -> None:
+    """Let Compose replace the service's container. The nodes keep running, also with `stop_with_stack`."""
     if cluster.project.spec.hosts and not is_running:  # a spare copy of the application
         compose_project.create(override.project, override.service)
         return

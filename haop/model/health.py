@@ -410,6 +410,14 @@ def _standby(status: ClusterStatus, node: Reachable, spec: NodeSpec) -> Iterator
             message=f"the primary no longer has the WAL that {name} needs{' (its slot is lost)' if is_lost else ''}",
             hint=Hint(f"clone it again: haop rebuild {name}", "rebuild"),
         )
+    elif node.server.replay_paused and (lower := status.lower_limits(node)):
+        yield Finding(
+            code="replay-blocked",
+            severity=Severity.ERROR,
+            node=name,
+            message=f"{name} has paused its replay, because the primary has a higher {' and '.join(lower)}",
+            hint=only_up(f"restart {name} with the primary's value"),
+        )
     elif waits := status.replay_hold(name):
         paused = node.server.replay_paused
         yield Finding(

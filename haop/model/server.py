@@ -90,6 +90,7 @@ class Server:
     upstream: Endpoint | None = None  # of a standby: the host and port in its primary_conninfo
     data_directory: str = ""
     absolute_paths: tuple[AbsolutePath, ...] = ()
+    limits: tuple[tuple[str, int], ...] = ()  # the settings that must not be lower on a standby than on its primary
 
     @property
     def wal_end(self) -> Lsn:

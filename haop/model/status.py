@@ -182,6 +182,11 @@ class ClusterStatus:
         sender = self.sender(name)
         return node.server.wal_end < oldest and not (sender and sender.state == "streaming")
 
+    def lower_limits(self, standby: Reachable) -> list[str]:
+        """Return the settings that are lower on a standby than on the primary, and so pause its replay for good."""
+        needed = dict(self.primary.server.limits) if self.primary else {}
+        return [name for name, value in standby.server.limits if value < needed.get(name, 0)]
+
     def replay_hold(self, name: str) -> str | None:
         """Return why a standby does not connect yet: its replay is paused or delayed.
 

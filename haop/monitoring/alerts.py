@@ -60,6 +60,7 @@ class Alert:
     summary: str
     needs_all_nodes: bool = False  # its finding may be about a node that it does not name
     follows_primary: bool = False  # its finding names the primary, and is the same problem after a switchover
+    is_notice: bool = False  # one message for each new text of its finding, and none when the finding ends
     expression: str | None = None  # of a rule that Prometheus cannot make from findings
 
     @property
@@ -168,6 +169,8 @@ ALERTS = (
     Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive"),
     OTHER,
     TEST,
+    Alert("HaopServiceEdited", "info", 0, "An edit of the adopted service has not reached PostgreSQL", is_notice=True),
+    Alert("HaopSettingsAltered", "info", 0, "A failover would drop settings of ALTER SYSTEM", is_notice=True),
     Alert("HaopDrillOverdue", "info", 0, "A drill is overdue"),
 )
 BY_NAME = {alert.name: alert for alert in ALERTS}

@@ -56,11 +56,11 @@ class _Problem:
         """Return whether to notify the finding: the problem has lasted so many seconds, or has worsened since."""
         if not self.notified:
             return clock - self.first_seen >= scaled(seconds)
-        return self.is_new_loss(finding) or _urgency(finding) > _urgency(self.finding)
+        return self.has_news(finding) or _urgency(finding) > _urgency(self.finding)
 
-    def is_new_loss(self, finding: Finding) -> bool:
-        """Return whether the finding is about other lost commits, or deleted files of other mounts, than before."""
-        if self.alert is FILES_DELETED:
+    def has_news(self, finding: Finding) -> bool:
+        """Return whether the finding is about other lost commits, deleted files or edits than before."""
+        if self.alert is FILES_DELETED or self.alert.is_notice:
             return finding.message != self.finding.message
         return self.alert is COMMITS_LOST and finding != self.finding
 
@@ -131,7 +131,7 @@ class Tracker:
 
     def _fire(self, problem: _Problem, finding: Finding, seen: Observation, now: datetime) -> Message:
         """Mark a problem as notified with this finding, and return its message."""
-        if problem.is_new_loss(finding):
+        if problem.has_news(finding):
             problem.since = now
         problem.notified, problem.finding, problem.drill = True, finding, problem.alert.name in self._drilled(now)
         return messages.firing(self._cluster, problem.alert, finding, seen, problem.since, drill=problem.drill)
@@ -145,6 +145,8 @@ class Tracker:
             problem.missing_since = clock
         elif clock - problem.missing_since >= scaled(self._recovery_seconds(seen)):
             del self._problems[key]
+            if problem.alert.is_notice:
+                return
             span = problem.since, now - timedelta(seconds=clock - problem.missing_since)
             yield messages.resolved(self._cluster, problem.alert, problem.finding, seen, span, drill=problem.drill)
 

@@ -44,6 +44,7 @@ def server_state(connection: BoundedConnection) -> Server:
         received_lsn=_lsn(row.pop("received_lsn")),
         forks=parse_timeline_history(row.pop("history") or ""),
         upstream=endpoint_in(row.pop("upstream") or ""),
+        limits=tuple(row.pop("limits").items()),
         senders=senders,
         slots=slots,
         absolute_paths=absolute_paths,

@@ -37,6 +37,12 @@ _AUTO_CONF = """
 SELECT name, setting FROM pg_file_settings
 WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf' ORDER BY seqno
 """
+_ALSO_CONFIGURED = """
+SELECT altered.name FROM pg_file_settings AS altered
+WHERE sourcefile LIKE '%%/postgresql.auto.conf' AND lower(name) = ANY(%s) AND setting = (
+    SELECT setting FROM pg_file_settings
+    WHERE lower(name) = lower(altered.name) AND sourcefile <> altered.sourcefile ORDER BY seqno DESC LIMIT 1)
+"""
 
 
 def promote(connection: BoundedConnection) -> None:
@@ -410,6 +416,13 @@ def restore_overrides(connection: BoundedConnection) -> None:
         _alter(connection, _BACKUP_PREFIX + name, None)
     if kept:
         connection.execute("SELECT pg_reload_conf()")
+
+
+def reset_configured(connection: BoundedConnection, names: Sequence[str]) -> None:
+    """Reset these settings of ALTER SYSTEM if the server's other files have them, so that no value changes."""
+    for (name,) in connection.execute(_ALSO_CONFIGURED, [[*names]]).fetchall():
+        _alter(connection, name, None)
+    connection.execute("SELECT pg_reload_conf()")
 
 
 def _auto_conf(connection: BoundedConnection) -> Mapping[str, str]:

@@ -270,7 +270,7 @@ class Runtime(Protocol):
         return
 
     def needs_restart_for_secrets(self, service: Service) -> bool:
-        """Return whether a running sidecar has got secrets that it reads only at its start."""
+        """Return whether a running service has got secrets that it reads only at its start."""
         return False
 
     def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:

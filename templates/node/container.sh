@@ -33,6 +33,8 @@ if [ "$(id -u)" = 0 ]; then
     mkdir -p "$HAOP_SECRETS" "$(dirname "$PGDATA")"
     chmod 0755 "$HAOP_SECRETS"
     copy_secrets
+    # For haop, which restarts a server whose variables have changed since.
+    (umask 077 && { cat /run/secrets/environment 2>/dev/null || true; } >"$HAOP_SECRETS/environment.started")
     : >"$HAOP_SECRETS/output"
     chown postgres:postgres "$HAOP_SECRETS/output"
     chown postgres:postgres "$HAOP_CLUSTER"  # not recursive: other nodes may be writing to it

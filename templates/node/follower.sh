@@ -58,22 +58,6 @@ prepare_follower() {
     log_decision follow "the other machine$raised_note"
 }
 
-# Replay pauses for good where the source has raised a setting above this server's. The control file then has the new
-# value, so the server is shut down, and Docker starts it again with that; see raise_settings.
-watch_settings() {
-    while sleep 2 && [ -f "$PGDATA/standby.signal" ]; do
-        higher=$("${bin}pg_controldata" -D "$PGDATA" | awk -v limits="${limits:-}" '
-            BEGIN { count = split(limits, words, /[ =]/); for (at = 2; at < count; at += 2) own[words[at]] = words[at + 1] }
-            { sub(/xact/, "transaction", $1) }
-            $1 in own && $3 + 0 > own[$1] + 0 { printf " %s", $1 }')
-        if [ "$higher" ] && [ -f "$PGDATA/standby.signal" ]; then
-            log_line WARNING "the server restarts, because the other machine has raised$higher"
-            kill -INT "$$"
-            return
-        fi
-    done
-}
-
 learn_role
 case $link_role in
     fenced) refuse "fenced: the other machine has taken the writes over: haop status" ;;

@@ -35,7 +35,7 @@ forget_replay
 if [ -e "$saved" ]; then rm "$saved"; fi
 unseal  # this node is now a standby, or the primary again
 if [ ! -s "$fence.room" ]; then head -c 4096 /dev/zero >"$fence.room" || true; fi  # reserves space for the marker
-if [ "$link_role" = follower ]; then (exec 9>&-; { watch_settings || true; } &); fi  # not as a child of the server
+if [ "$in_container" ]; then (exec 9>&-; { watch_settings || true; } &); fi  # not as a child of the server
 unset PGOPTIONS
 # shellcheck disable=SC1091 # the keys SERVER_ENV_* of .env
 if [ -f "$HAOP_SECRETS/environment" ]; then . "$HAOP_SECRETS/environment"; fi

@@ -63,3 +63,19 @@ $({ required_settings "$1"; cat "$(config_of "$1")" "$HAOP_STACK/postgresql.conf
     END { for (name in asked) print name, (had[name] + 0 > asked[name] + 0 ? had[name] : "enough"), asked[name] }')
 SETTINGS
 }
+
+# Replay pauses for good where the primary has raised a setting above this server's. The control file then has the new
+# value, so the server is shut down, and Docker starts it again with that; see raise_settings.
+watch_settings() {
+    while sleep 2 && [ -f "$PGDATA/standby.signal" ]; do
+        higher=$("${bin}pg_controldata" -D "$PGDATA" | awk -v limits="${limits:-}" '
+            BEGIN { count = split(limits, words, /[ =]/); for (at = 2; at < count; at += 2) own[words[at]] = words[at + 1] }
+            { sub(/xact/, "transaction", $1) }
+            $1 in own && $3 + 0 > own[$1] + 0 { printf " %s", $1 }')
+        if [ "$higher" ] && [ -f "$PGDATA/standby.signal" ]; then
+            log_line WARNING "the server restarts, because its primary has raised$higher"
+            kill -INT "$$"
+            return
+        fi
+    done
+}

@@ -65,7 +65,9 @@ class Run:
         self.tracker.restore(json.loads(stored), START + timedelta(seconds=self.seconds))
 
 
-@pytest.mark.parametrize("alert", [each for each in ALERTS if each.selectors], ids=lambda alert: alert.name)
+@pytest.mark.parametrize(
+    "alert", [each for each in ALERTS if each.selectors and not each.is_notice], ids=lambda alert: alert.name
+)
 def test_alert_is_sent_once_after_its_delay_and_resolved_once(alert):
     selector = next(each for each in alert.selectors if each.node == ".*")
     severity = Severity(selector.severity.partition("|")[0].replace(".*", "info"))
@@ -314,3 +316,15 @@ def test_restarts_around_other_data_add_no_alert_and_resolve_nothing():
     assert run.alerts(OUTAGE, 40) + run.alerts(other, 600) == []
     assert run.alerts(OUTAGE, 70) + run.alerts(other, 600) == [("HaopNoPrimary", "firing")]
     assert run.alerts(HEALTHY, 20) == [("HaopOtherData", "resolved"), ("HaopNoPrimary", "resolved")]
+
+
+def test_edit_is_one_message_for_each_new_text_and_none_when_it_ends():
+    run = Run()
+    first, second = (having(finding("service-edited", None, Severity.INFO, text)) for text in ("cpus", "cpus, dns"))
+    sent = [run.messages(seen, 60) for seen in (first, second, HEALTHY, first)]
+    assert [[message.title for message in each] for each in sent] == [
+        ["shop: cpus"],
+        ["shop: cpus, dns"],
+        [],
+        ["shop: cpus"],
+    ]

@@ -1,5 +1,6 @@
 """up, restart, down: the cluster as a whole."""
 
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -22,6 +23,10 @@ from haop.errors import Refused
 from haop.model.hint import Hint, only_up
 
 _FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
+_CARRY_EDITS = (
+    "Write into haop.toml what was changed by ALTER SYSTEM, or in the Compose service of an adopted database. "
+    "A terminal asks; --yes alone carries nothing."
+)
 _ACCEPT_LOSS = (
     "With --from-backup: restore what comes before damaged or missing WAL. Over several hosts: start although a host "
     "that does not answer may have later data."
@@ -50,6 +55,7 @@ def up(
     line: LineOption = None,
     store_as_of: StoreTimeOption = None,
     accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
+    carry_edits: Annotated[bool, typer.Option("--carry-edits", help=_CARRY_EDITS)] = False,
     _detach: Annotated[
         bool, typer.Option("--detach", "-d", "--wait", help="No effect: haop up always waits, then returns.")
     ] = False,
@@ -74,6 +80,8 @@ def up(
     Examples:
       haop up
       haop up --yes           also restart nodes, one after the other, if a setting requires it
+      haop up --carry-edits --yes
+                              also apply ALTER SYSTEM, and the edits of an adopted service, on all nodes
       haop up --prune         after removing a node or a host from haop.toml
       haop up --from-backup   after the loss of all nodes
       haop up --from-backup --to-time "2026-01-31 12:00"
@@ -83,6 +91,7 @@ def up(
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
+    from haop.drift import carry
     from haop.operations import heal, images
     from haop.operations.up import up as operation
 
@@ -95,6 +104,8 @@ def up(
     )
     if not from_backup and (before or to_time or to_name or to_lsn or line or store_as_of):
         raise Refused("a target, --line and --store-as-of are options of --from-backup", hint=hint)
+    if from_backup and carry_edits:
+        raise Refused("--from-backup takes no --carry-edits", hint=Hint("afterwards: haop up --carry-edits", "up"))
     cluster = open_cluster(ctx, changing="up", replacing=from_backup, reads=Reads.FOLDER)
     if accept_loss and not (from_backup or cluster.project.spec.hosts):
         raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
@@ -107,6 +118,8 @@ def up(
 
         if from_backup or prune:
             raise Refused("a follower takes neither --from-backup nor --prune", hint=only_up())
+        if carry_edits:
+            terminal.warn("a follower carries no edits: it gets its configuration from the other machine")
         show(status.result(cluster.project.spec, follower.up(cluster, terminal)), as_json)
         return
     if from_backup:
@@ -124,8 +137,9 @@ def up(
             terminal.warn(finding.message)
     else:
         images.before_plan(cluster, terminal)
+        start = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
         try:
-            assessment = operation(cluster, terminal, terminal.consent, prune=prune, accept_loss=accept_loss)
+            cluster, assessment = carry.up_with_edits(cluster, terminal, start, is_agreed=carry_edits)
         except MayLackCommits as doubt:
             from haop.adoption.request import use_lone_volume
 

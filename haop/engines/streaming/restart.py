@@ -41,8 +41,8 @@ def reload(members: Members, observed: ClusterStatus) -> None:
 def unblock(members: Members, observed: ClusterStatus, progress: Progress) -> None:
     """Restart standbys whose replay is paused because a setting is lower than on the primary."""
     for standby in observed.standbys:
-        changes = _pending_on(members, standby.name)
-        if any(each.raised for each in changes) and settings.replay_paused(standby.endpoint, members.accounts.admin):
+        is_lower = observed.lower_limits(standby) or any(each.raised for each in _pending_on(members, standby.name))
+        if is_lower and settings.replay_paused(standby.endpoint, members.accounts.admin):
             _restart(members, standby.name, progress)
 
 

@@ -34,6 +34,13 @@ SELECT
     current_setting('data_checksums') = 'on' AS checksums,
     current_setting('ssl') = 'on' AS tls,
     current_setting('data_directory') AS data_directory,
+    json_build_object(
+        'max_connections', current_setting('max_connections')::int,
+        'max_locks_per_transaction', current_setting('max_locks_per_transaction')::int,
+        'max_prepared_transactions', current_setting('max_prepared_transactions')::int,
+        'max_wal_senders', current_setting('max_wal_senders')::int,
+        'max_worker_processes', current_setting('max_worker_processes')::int
+    ) AS limits,
     pg_postmaster_start_time() AS started_at
 FROM (SELECT pg_is_in_recovery() AS recovering) AS state
 CROSS JOIN pg_control_system() AS control

@@ -37,6 +37,9 @@ if TYPE_CHECKING:
 _LOG = logging.getLogger(__name__)
 _SECRETS = PurePosixPath("/run/secrets")
 CLUSTER = PurePosixPath("/var/lib/haop")  # shared by all nodes
+# See templates/node/container.sh. A node of an earlier release lacks the file.
+_COMPARE_VARIABLES = """started=$HAOP_SECRETS/environment.started
+[ ! -e "$started" ] || [ "$(cat "$started")" = "$(cat /run/secrets/environment 2>/dev/null)" ] || echo changed"""
 
 
 class ContainerCreator:
@@ -293,9 +296,15 @@ class ContainerCreator:
         return [Path(origin) for each in found if (origin := preflight.project_folder_of(each))]
 
     def needs_restart_for_secrets(self, service: Service, found: Mapping[str, Any]) -> bool:
-        """Return whether a sidecar that reads its secrets only at its start has got newer ones."""
-        reads_once = not (is_node(self._spec, service.name) or service.reloads or service.supervises)
-        return reads_once and self.has_newer_secrets(service.name, found)
+        """Return whether a service has got newer secrets that it reads only at its start: of a node, its variables."""
+        if is_node(self._spec, service.name):
+            return self.has_newer_secrets(service.name, found) and self._has_other_variables(service.name)
+        return not (service.reloads or service.supervises) and self.has_newer_secrets(service.name, found)
+
+    def _has_other_variables(self, node: str) -> bool:
+        with suppress(HaopError):  # it has stopped, and starts with the present ones
+            return bool(self._containers.execute(node, "sh", "-c", _COMPARE_VARIABLES, user="root"))
+        return False
 
     def has_newer_secrets(self, name: str, found: Mapping[str, Any]) -> bool:
         """Return whether a container's secrets have changed since it started.

@@ -4,4 +4,5 @@ SELECT lower(name), setting
 FROM pg_file_settings
 WHERE sourcefile = current_setting('data_directory') || '/postgresql.auto.conf'
     AND name !~ '^(primary_|recovery_|haop[.]|(restore_command|synchronous_standby_names|synchronized_standby_slots)$)'
+    AND 'haop.before_' || name NOT IN (SELECT name FROM pg_file_settings WHERE name IS NOT NULL)  -- until a promotion ends
 ORDER BY seqno

@@ -1,0 +1,56 @@
+"""The settings of ALTER SYSTEM on the primary. They are in a file of that node, which no standby receives."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from haop.cluster import Cluster
+from haop.drift.comparison import Definition, Drift, is_same_setting
+from haop.drift.reading import SETTING
+from haop.model.config.sections import OWN_PARAMETERS
+from haop.model.status import ClusterStatus
+from haop.postgres import replication
+from haop.postgres.connection import Unanswered, query
+
+_DEFINITIONS = "SELECT lower(name), coalesce(boot_val, ''), unit FROM pg_settings"
+
+
+def drifts(cluster: Cluster, status: ClusterStatus) -> list[Drift]:
+    """Return the primary's settings that a standby lacks, or that override another value in `haop.toml`."""
+    if not (status.primary and (altered := _altered(cluster, status.primary.name))):
+        return []
+    spec, known = cluster.project.spec, definitions(cluster, status)
+    standbys = [_altered(cluster, node.name) for node in status.standbys]
+    found = []
+    for name, value in sorted(altered.items()):
+        configured = spec.parameters.get(name)
+        if configured is None and standbys and all(each.get(name) == value for each in standbys):
+            continue  # a clone has copied it
+        if configured is None or not is_same_setting(value, configured, known.get(name)):
+            is_level = name == "wal_level" and value.lower() in {"replica", "logical"}
+            is_supported = is_level or not (name in OWN_PARAMETERS or "\n" in value)
+            found.append(Drift(key=f"{SETTING} {name}", value=value, of_cluster=configured, is_supported=is_supported))
+    return found
+
+
+def reset_configured(cluster: Cluster, status: ClusterStatus) -> None:
+    """Reset each setting of ALTER SYSTEM that has the value of `haop.toml`: it would override the next edit there."""
+    parameters = cluster.project.spec.parameters
+    for node in status.reachable if parameters else ():
+        if names := [*_altered(cluster, node.name).keys() & parameters.keys()]:
+            with cluster.connected(node.name) as connection:
+                replication.reset_configured(connection, names)
+
+
+def definitions(cluster: Cluster, status: ClusterStatus) -> Mapping[str, Definition]:
+    """Return the default and the unit of each setting; none if no node answers."""
+    for node in status.reachable:
+        with suppress(Unanswered), cluster.connected(node.name) as connection:
+            return {name: Definition(default, unit) for name, default, unit in connection.execute(_DEFINITIONS)}
+    return {}
+
+
+def _altered(cluster: Cluster, node: str) -> dict[str, str]:
+    # It answered a moment ago: the next observation reports it.
+    with suppress(Unanswered), cluster.connected(node) as connection:
+        return dict(connection.execute(query("unreplicated/altered")).fetchall())
+    return {}
