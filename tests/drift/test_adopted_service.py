@@ -1,6 +1,7 @@
 """An owner goes on editing the adopted service, and using ALTER SYSTEM. All tests share one stack."""
 
 import json
+import sys
 import tomllib
 
 import pytest
@@ -23,14 +24,14 @@ class Shop:
         self.stack, self.receiver = stack, receiver
 
     def haop(self, arguments, **options):
-        return terminal.run(f"haop {arguments}", self.stack.folder, **options)
+        return terminal.run(f"{sys.executable} -m haop {arguments}", self.stack.folder, **options)
 
     def script(self, arguments, code=0):
         """Run haop without a terminal."""
         return " ".join(self.haop(f"{arguments} </dev/null", code=code).split())
 
     def notes(self):
-        found = json.loads(self.haop("status --json --strict 2>/dev/null | cat"))["findings"]
+        found = json.loads(self.haop("status --json 2>/dev/null"))["findings"]
         return {each["code"]: each["message"] for each in found if each["code"] in NOTES}
 
     def add(self, *lines):

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from haop.adoption.service_keys import KEYS, KeyHandling
 from tests.compose.stacks import docker
 from tests.conftest import require_bindir, require_compose
 from tests.journeys.twins import actions, histories, routines, stack
@@ -72,15 +73,24 @@ def test_eight_consecutive_seeds_have_every_value_of_the_stack():
 
 
 @pytest.mark.quick
-def test_every_action_is_drawn():
-    drawn = {name for history in histories.named("1-100") for step in history.steps for name in step}
-    assert sorted(drawn) == sorted(name for table in actions.TABLES for name in table)
+def test_eight_consecutive_seeds_edit_each_key_that_the_nodes_get():
+    wanted = {f"edit-{key}" for key, handling in KEYS.items() if handling is KeyHandling.NODES}
+    for first in range(40):
+        taken = {name for seed in range(first, first + 8) for step in histories.drawn(seed).steps for name in step}
+        assert {name for name in taken if name.startswith("edit-")} == wanted
 
 
 @pytest.mark.quick
-def test_seed_and_name_repeat_a_history_of_ten_steps():
+def test_every_action_is_drawn():
+    drawn = {name for history in histories.named("1-100") for step in history.steps for name in step}
+    assert sorted(drawn) == sorted(
+        name for table in (*actions.TABLES, actions.EDITS, actions.LAST_EDITS) for name in table
+    )
+
+
+@pytest.mark.quick
+def test_seed_and_name_repeat_a_history():
     history = histories.drawn(7)
-    assert len(history.steps) == 10
     assert histories.named(f"7 {history}") == [history, history]
 
 

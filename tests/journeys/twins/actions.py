@@ -3,6 +3,8 @@
 An action is a script for `Twin.run`, or a function of a twin. It must succeed on all twins.
 """
 
+from functools import partial
+
 from tests.journeys.twins import administration, edits, moves, routines
 from tests.journeys.twins.routines import UP
 from tests.journeys.twins.stack import COMPOSE_FILE
@@ -179,21 +181,40 @@ UPS = {
         ${compose/-f /-f $folder/} --project-directory $folder --env-file $folder/.env --profile '*' up --detach""",
 }
 
+# An edit of each key that haop/adoption/service_keys.py gives to the nodes. They print the same on all twins.
+KEY_EDITS = {
+    "build": edits.build_image_with_extension,
+    "command": edits.add_option_to_command,
+    "cpus": partial(edits.set_key, "cpus", 1.5, "NanoCpus"),
+    "deploy": partial(
+        edits.set_key, "deploy", {"resources": {"limits": {"memory": "512m"}}}, "Memory", named="mem_limit = 512m"
+    ),
+    "dns": partial(edits.set_key, "dns", ["127.0.0.1"], "Dns"),
+    "dns_search": partial(edits.set_key, "dns_search", ["shop.invalid"], "DnsSearch"),
+    "env_file": edits.add_env_file,
+    "environment": edits.add_variable,
+    "extra_hosts": partial(edits.set_key, "extra_hosts", ["erp.invalid:127.0.0.1"], "ExtraHosts"),
+    "image": edits.rebuild_under_same_tag,
+    "mem_limit": partial(edits.set_key, "mem_limit", "512m", "Memory"),
+    "platform": edits.set_platform,
+    "shm_size": partial(edits.set_key, "shm_size", "300m", "ShmSize"),
+    "volumes": edits.mount_folder_for_copy,
+}
+EDITS = {
+    **{f"edit-{key}": edit for key, edit in KEY_EDITS.items()},
+    "mount-settings": edits.mount_postgresql_conf,
+    "alter-system": administration.alter_system_then_crash,
+    "publish-later": edits.publish_port_later,
+    "mount-sockets": edits.mount_socket_folder,
+}
+LAST_EDITS = {"private-network": edits.move_to_private_network}  # other actions need the published port
+
 # They are drawn only for the protected twin: the adopted one fails at many. They print the same on all twins.
 CONTAINER_ROUTINES = {
-    "publish-later": edits.publish_port_later,
     "change-port": edits.change_port,
     "open-port": edits.open_port_to_other_machines,
-    "mount-sockets": edits.mount_socket_folder,
-    "mount-import": edits.mount_folder_for_copy,
-    "mount-settings": edits.mount_postgresql_conf,
-    "command-option": edits.add_option_to_command,
-    "memory": edits.set_memory_sizes,
     "time-zone": edits.set_time_zone,
-    "same-tag": edits.rebuild_under_same_tag,
-    "extension": edits.build_image_with_extension,
     "reformat": edits.reformat_yaml,
-    "alter-system": administration.alter_system_then_crash,
     "unlogged": administration.change_setting_with_unlogged_table,
     "short-timeouts": administration.set_short_timeouts,
     "read-only": administration.set_read_only,
@@ -238,11 +259,11 @@ CONTAINER_QUERIES = {
     "terminate-backends": """
         admin 'SELECT bool_or(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid()'""",
 }
-# Likewise; they come last in a history, because other actions need the published port and the name `db`.
-LAST_ROUTINES = {"private-network": edits.move_to_private_network, "rename-service": edits.rename_service}
+# They come last in a history of the protected twin, because other actions need the name `db`.
+LAST_ROUTINES = {**LAST_EDITS, "rename-service": edits.rename_service}
 
 TABLES = (QUERIES, COMMANDS, ROUTINES, STOPS, REMOVALS, PRUNES, IMAGES, BOOTS, VOLUME_PRUNES, CRASHES, STARTS, UPS)
-CONTAINER_ACTIONS = CONTAINER_ROUTINES | CONTAINER_QUERIES | LAST_ROUTINES
+CONTAINER_ACTIONS = EDITS | CONTAINER_ROUTINES | CONTAINER_QUERIES | LAST_ROUTINES
 ACTIONS = {name: action for table in (*TABLES, CONTAINER_ACTIONS) for name, action in table.items()}
 
 PROTECTED_LEFT_OUT = {

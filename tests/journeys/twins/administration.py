@@ -10,6 +10,7 @@ from tests.journeys.twins.twin import Twin
 def alter_system_then_crash(twin: Twin) -> None:
     """Raise a setting that a recovery needs too, restart, and kill the server."""
     _restart_with(twin, max_locks_per_transaction="256")
+    routines.carry_edits(twin, "a failover would drop")
     twin.write("before the crash")
     routines.crash_server(twin)
     assert twin.eventually("sql 'SHOW max_locks_per_transaction'") == "256"

@@ -16,7 +16,7 @@ class Difference(Row):
     CLUSTER_STOPPED = ("run `haop down`, or stop haop's own containers", "up")
     VOLUMES_REMOVED = ("run `docker compose down --volumes`", "adopt --afresh")
     LINES_LOST = ("lose haop's lines, as by `git clean` or `git checkout`", "adopt db")
-    IMAGE_CHANGED = ("change the service's image", "upgrade")
+    SERVICE_EDITED = ("[edit the service](#edit-the-service), or use `ALTER SYSTEM`", "up --carry-edits")
     ALL_RELOADED = ("load a dump of `pg_dumpall --clean`",)
     RENAMED = ("rename the folder", "up")
     SECOND_PROJECT = ("start the files as a second project, from a copy or with `-p`",)

@@ -6,7 +6,10 @@ from contextlib import contextmanager
 import psycopg
 import yaml
 
-from tests.journeys.twins.routines import UP
+from haop.adoption.rules import OWN_CONNECTIONS
+from haop.application.markers import BEGIN
+from tests.journeys.twins.differences import Difference
+from tests.journeys.twins.routines import UP, carry_edits
 from tests.journeys.twins.stack import COMPOSE_FILE
 from tests.journeys.twins.twin import CLUSTER, Twin
 
@@ -48,15 +51,15 @@ def mount_socket_folder(twin: Twin) -> str:
 
 
 def mount_folder_for_copy(twin: Twin) -> None:
-    twin.run("mkdir import; echo imported > import/orders.csv")
-    with _edited_service(twin) as service:
+    twin.run("mkdir -p import; echo imported > import/orders.csv")
+    with _edited_service(twin, named="mount /") as service:
         service["volumes"].append("./import:/import:ro")
     twin.run('''admin "COPY orders (note) FROM '/import/orders.csv'"''')
 
 
 def mount_postgresql_conf(twin: Twin) -> None:
     (twin.folder / "postgresql.conf").write_text("listen_addresses = '*'\nmax_worker_processes = 12\n")
-    with _edited_service(twin) as service:
+    with _edited_service(twin, named="max_worker_processes = 12") as service:
         service["volumes"].append("./postgresql.conf:/etc/postgresql.conf:ro")
         service["command"] += " -c config_file=/etc/postgresql.conf"
     assert twin.run("sql 'SHOW max_worker_processes'") == "12"
@@ -64,16 +67,42 @@ def mount_postgresql_conf(twin: Twin) -> None:
 
 def add_option_to_command(twin: Twin) -> None:
     """Raise a setting that a recovery needs too, and that is in no file of a backup."""
-    with _edited_service(twin) as service:
+    with _edited_service(twin, named="max_connections = 150") as service:
         service["command"] += " -c max_connections=150"
-    assert twin.run("sql 'SHOW max_connections'") == "150"
+    own = OWN_CONNECTIONS if Difference.SERVICE_EDITED in twin.differences else 0
+    assert twin.run("sql 'SHOW max_connections'") == str(150 + own)
 
 
-def set_memory_sizes(twin: Twin) -> None:
-    with _edited_service(twin) as service:
-        service.update(shm_size="128m", mem_limit="512m")
-    sizes = twin.run("docker inspect --format '{{.HostConfig.ShmSize}} {{.HostConfig.Memory}}' " + twin.server())
-    assert sizes == f"{128 * 2**20} {512 * 2**20}"
+def set_key(key: str, value: object, field: str, twin: Twin, *, named: str | None = None) -> str:
+    """Set a key of the service, and return the field of `docker inspect` that it gives the server's container."""
+    with _edited_service(twin, named=named or key) as service:
+        service[key] = value
+    return twin.run(f"docker inspect --format '{{{{json .HostConfig.{field}}}}}' {twin.server()}").replace("=", ":")
+
+
+def set_platform(twin: Twin) -> None:
+    own = twin.run("docker version --format '{{.Server.Os}}/{{.Server.Arch}}'")
+    with _edited_service(twin, named="platform") as service:
+        service["platform"] = own
+
+
+def add_variable(twin: Twin) -> str:
+    with _edited_service(twin, named="variable REGION") as service:
+        service["environment"]["REGION"] = "south $$east"
+    return _variable(twin, "REGION")
+
+
+def add_env_file(twin: Twin) -> str:
+    (twin.folder / "db.env").write_text("TIER=gold\n")
+    with _edited_service(twin, named="variable TIER") as service:
+        service["env_file"] = "db.env"
+    return _variable(twin, "TIER")
+
+
+def _variable(twin: Twin, name: str) -> str:
+    """Return a variable of the server's processes."""
+    copy = f"COPY variable FROM PROGRAM 'printenv {name}'"
+    return twin.run(f"""admin 'CREATE TEMPORARY TABLE variable (value text)' "{copy}" 'TABLE variable'""")
 
 
 def set_time_zone(twin: Twin) -> str:
@@ -84,11 +113,12 @@ def set_time_zone(twin: Twin) -> str:
 
 def rebuild_under_same_tag(twin: Twin) -> None:
     twin.run(f"""
-        mkdir ~/patched; echo patched > ~/patched/patch
+        mkdir -p ~/patched; echo patched > ~/patched/patch
         printf 'FROM {twin.stack.image}\\nCOPY patch /patch\\n' > ~/patched/Dockerfile
         docker build --tag {twin.stack.image} ~/patched
         {UP} --build
         docker image prune --force""")
+    carry_edits(twin, "the image")
     assert twin.eventually('''admin "SELECT pg_read_file('/patch')"''') == "patched"
 
 
@@ -98,7 +128,7 @@ def build_image_with_extension(twin: Twin) -> None:
     (twin.folder / "image/extended").write_text(
         f'FROM {twin.stack.image}\nRUN cd "$(pg_config --pkglibdir)" && cp auto_explain.so added.so\n'
     )
-    with _edited_service(twin, "--build") as service:
+    with _edited_service(twin, "--build", named="shared_preload_libraries") as service:
         service.pop("image", None)
         service["build"] = {"context": "./image", "dockerfile": "extended"}
         service["command"] += " -c shared_preload_libraries=added"
@@ -114,7 +144,7 @@ def reformat_yaml(twin: Twin) -> None:
 
 
 def move_to_private_network(twin: Twin) -> None:
-    with _edited_file(twin) as document:
+    with _edited_file(twin, named="left the default network") as document:
         document["networks"] = {"private": {"internal": True}}
         document["services"]["db"].update(networks=["private"], ports=[])
         document["services"]["app"]["networks"] = ["default", "private"]
@@ -128,17 +158,23 @@ def rename_service(twin: Twin) -> None:
 
 
 @contextmanager
-def _edited_service(twin: Twin, option: str = "") -> Iterator[dict]:
-    with _edited_file(twin, option) as document:
+def _edited_service(twin: Twin, option: str = "", *, named: str = "") -> Iterator[dict]:
+    with _edited_file(twin, option, named=named) as document:
         yield document["services"]["db"]
 
 
 @contextmanager
-def _edited_file(twin: Twin, option: str = "") -> Iterator[dict]:
-    """Yield the Compose file's content; then apply it, and commit it so that `git clean` keeps the mounted files."""
+def _edited_file(twin: Twin, option: str = "", *, named: str = "") -> Iterator[dict]:
+    """Yield the Compose file's content; then apply it, and commit it so that `git clean` keeps the mounted files.
+
+    `named` are the words with which `haop status` names the edit, if it does not reach the nodes by itself.
+    """
     file = twin.folder / COMPOSE_FILE
-    document = yaml.safe_load(file.read_text())
+    own, marker, override = file.read_text().partition(BEGIN)
+    document = yaml.safe_load(own)
     yield document
-    file.write_text(yaml.safe_dump(document, sort_keys=False))
+    file.write_text(yaml.safe_dump(document, sort_keys=False) + marker + override)
     twin.run(f"git add --all . ':!{CLUSTER}'; git commit --allow-empty --message Edit; {UP} {option}")
     twin.eventually("sql 'SELECT 1'")
+    if named:
+        carry_edits(twin, named)

@@ -24,37 +24,44 @@ class History:
 
 
 def drawn(seed: int) -> History:
-    """Return a history of ten steps for the adopted twin."""
+    """Return a history for the adopted twin: eight steps at random, and an eighth of all edits of the service."""
     chance, chosen = random.Random(seed), stack.drawn(seed)
     steps = [
-        *(_outage(chance, chosen) for _ in range(3)),
-        *((name,) for name in chance.sample([*actions.ROUTINES], 3)),
+        *(_outage(chance, chosen) for _ in range(2)),
+        *((name,) for name in chance.sample([*actions.ROUTINES], 2)),
+        *((name,) for name in _hand(seed, actions.EDITS, actions.LAST_EDITS)),
         tuple(chance.sample([*actions.QUERIES, *actions.COMMANDS], 6)),
         _housekeeping(chance),
         (chance.choice([*actions.BOOTS]),),
         (chance.choice([*actions.CRASHES]),),
     ]
     chance.shuffle(steps)
-    return History(seed, chosen, tuple(steps))
+    return History(seed, chosen, _with_last_routines_last(steps))
 
 
 def dealt(seed: int) -> History:
     """Return a history for the protected twin: an eighth of all routines in random order, an outage, and a prune."""
     chance, chosen = random.Random(seed), stack.drawn(seed)
 
-    def hand(*tables: dict) -> list[str]:
-        deck = [name for table in tables for name in table if name not in actions.PROTECTED_LEFT_OUT]
-        return deck[seed % _HANDS :: _HANDS]
-
-    routines = hand(actions.LAST_ROUTINES, actions.CONTAINER_ROUTINES, actions.ROUTINES, actions.BOOTS, actions.CRASHES)
+    tables = (actions.EDITS, actions.CONTAINER_ROUTINES, actions.ROUTINES, actions.BOOTS, actions.CRASHES)
+    routines = _hand(seed, actions.LAST_ROUTINES, *tables)
     steps = [
         *((name,) for name in routines),
-        tuple(hand(actions.QUERIES, actions.COMMANDS, actions.CONTAINER_QUERIES)),
+        tuple(_hand(seed, actions.QUERIES, actions.COMMANDS, actions.CONTAINER_QUERIES)),
         _outage(chance, chosen),
         _housekeeping(chance),
     ]
     chance.shuffle(steps)
-    return History(seed, chosen, tuple(sorted(steps, key=lambda step: step[0] in actions.LAST_ROUTINES)))
+    return History(seed, chosen, _with_last_routines_last(steps))
+
+
+def _hand(seed: int, *tables: dict) -> list[str]:
+    deck = [name for table in tables for name in table if name not in actions.PROTECTED_LEFT_OUT]
+    return deck[seed % _HANDS :: _HANDS]
+
+
+def _with_last_routines_last(steps: list[Step]) -> tuple[Step, ...]:
+    return tuple(sorted(steps, key=lambda step: step[0] in actions.LAST_ROUTINES))
 
 
 def _housekeeping(chance: random.Random) -> Step:

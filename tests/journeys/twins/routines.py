@@ -10,6 +10,16 @@ UP = "compose up --detach"
 OTHER_PORT = f"sed -i -E 's/:[0-9]+:5432/:15432:5432/' {COMPOSE_FILE}"
 
 
+def carry_edits(twin: Twin, named: str) -> None:
+    """Check that `haop status` names an edit that the adopted twin lacks, and follow its advice."""
+    if Difference.SERVICE_EDITED in twin.differences:
+        twin.await_protection()
+        twin.restore_haops_folder()
+        assert named in " ".join(twin.eventually("haop status").split())
+        twin.remedy(Difference.SERVICE_EDITED, "up --carry-edits")
+        assert "--carry-edits" not in twin.eventually("haop status")
+
+
 def reboot(twin: Twin) -> None:
     twin.host.shut_down()
     twin.host.start()
@@ -136,7 +146,7 @@ def new_image(twin: Twin) -> None:
     image = twin.stack.image
     files = "image/Dockerfile" if twin.stack.build == "db" else COMPOSE_FILE
     twin.run(f"sed -i '0,/ {image}$/s|| library/{image}|' {files}; {UP} --build")
-    if twin.differs(Difference.IMAGE_CHANGED):
+    if twin.differs(Difference.SERVICE_EDITED):
         assert "library/" not in twin.run(f"docker inspect --format '{{{{.Config.Image}}}}' {twin.server()}")
 
 
