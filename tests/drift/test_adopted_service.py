@@ -1,6 +1,8 @@
 """An owner goes on editing the adopted service, and using ALTER SYSTEM. All tests share one stack."""
 
 import json
+import shlex
+import subprocess
 import sys
 import tomllib
 
@@ -26,12 +28,21 @@ class Shop:
     def haop(self, arguments, **options):
         return terminal.run(f"{sys.executable} -m haop {arguments}", self.stack.folder, **options)
 
+    def attempt(self, arguments):
+        argv = (sys.executable, "-m", "haop", *shlex.split(arguments))
+        options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
+        return subprocess.run(argv, cwd=self.stack.folder, check=False, **options)
+
     def script(self, arguments, code=0):
         """Run haop without a terminal."""
-        return " ".join(self.haop(f"{arguments} </dev/null", code=code).split())
+        done = self.attempt(arguments)
+        assert done.returncode == code, done.stderr + done.stdout
+        return " ".join(f"{done.stderr} {done.stdout}".split())
 
     def notes(self):
-        found = json.loads(self.haop("status --json 2>/dev/null"))["findings"]
+        done = self.attempt("status --json")
+        assert done.returncode == 0, done.stderr + done.stdout
+        found = json.loads(done.stdout)["findings"]
         return {each["code"]: each["message"] for each in found if each["code"] in NOTES}
 
     def add(self, *lines):
@@ -66,7 +77,11 @@ def shop():
         stack.edit('volumes: ["data:', 'volumes: ["./my.conf:/etc/my.conf:ro", "data:')
         with stack.running():
             made = Shop(stack, receiver)
-            made.script(f"adopt db --yes --first-port {support.free_ports(2)} --notify {receiver.url}")
+            made.script(f"adopt db --yes --first-port {support.free_ports(2)}")
+            made.toml.write_text(f"{made.toml.read_text()}\n[notify]\n")
+            with (stack.project / ".env").open("a") as env:
+                env.write(f'NOTIFY_URLS="{receiver.url}"\n')
+            made.script("up --yes")
             yield made
 
 
@@ -193,8 +208,8 @@ def test_raised_limit_restarts_the_standby_and_survives_a_failover_once_carried(
 
     shop.script("guard pause")
     docker("restart", f"{stack.name}-ha-{primary}-1")
-    show = f"psql --superuser {standby} -Atc 'SHOW max_locks_per_transaction' || true"
-    wait_until(lambda: shop.script(show) == "200", deadline=90, pause=1, waiting_for="the standby's restart")
+    show = f"psql --superuser {standby} -Atc 'SHOW max_locks_per_transaction'"
+    wait_until(lambda: shop.attempt(show).stdout == "200\n", deadline=90, pause=1, waiting_for="the standby's restart")
     shop.script("guard resume")
 
     shop.script("up --carry-edits --yes")
