@@ -19,24 +19,24 @@ def drifts(cluster: Cluster, status: ClusterStatus) -> list[Drift]:
     if not (status.primary and (altered := _altered(cluster, status.primary.name))):
         return []
     spec, known = cluster.project.spec, definitions(cluster, status)
-    standbys = [_altered(cluster, node.name) for node in status.standbys]
-    found = []
+    standbys = [found for node in status.standbys if (found := _altered(cluster, node.name)) is not None]
+    drifts = []
     for name, value in sorted(altered.items()):
         configured = spec.parameters.get(name)
-        if configured is None and standbys and all(each.get(name) == value for each in standbys):
-            continue  # a clone has copied it
+        if configured is None and all(each.get(name) == value for each in standbys):
+            continue  # a clone has copied it, or no standby can tell
         if configured is None or not is_same_setting(value, configured, known.get(name)):
             is_level = name == "wal_level" and value.lower() in {"replica", "logical"}
             is_supported = is_level or not (name in OWN_PARAMETERS or "\n" in value)
-            found.append(Drift(key=f"{SETTING} {name}", value=value, of_cluster=configured, is_supported=is_supported))
-    return found
+            drifts.append(Drift(key=f"{SETTING} {name}", value=value, of_cluster=configured, is_supported=is_supported))
+    return drifts
 
 
 def reset_configured(cluster: Cluster, status: ClusterStatus) -> None:
     """Reset each setting of ALTER SYSTEM that has the value of `haop.toml`: it would override the next edit there."""
     parameters = cluster.project.spec.parameters
     for node in status.reachable if parameters else ():
-        if names := [*_altered(cluster, node.name).keys() & parameters.keys()]:
+        if names := [name for name in _altered(cluster, node.name) or () if name in parameters]:
             with cluster.connected(node.name) as connection:
                 replication.reset_configured(connection, names)
 
@@ -49,8 +49,8 @@ def definitions(cluster: Cluster, status: ClusterStatus) -> Mapping[str, Definit
     return {}
 
 
-def _altered(cluster: Cluster, node: str) -> dict[str, str]:
+def _altered(cluster: Cluster, node: str) -> dict[str, str] | None:
     # It answered a moment ago: the next observation reports it.
     with suppress(Unanswered), cluster.connected(node) as connection:
         return dict(connection.execute(query("unreplicated/altered")).fetchall())
-    return {}
+    return None

@@ -3,6 +3,7 @@
 # ruff: noqa: PLC0415 - only an adopted service needs these modules, which import Docker's library
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -54,35 +55,40 @@ def up_with_edits(
     """
     if not cluster.deployment.manages_nodes:
         return cluster, start(cluster)
-    may_carry, assessment = is_agreed or (operator.can_answer and not operator.assumes_yes), None
+    may_carry = is_agreed or (operator.can_answer and not operator.assumes_yes)
     if not (may_carry or cluster.project.spec.application.service):
         return cluster, start(cluster)
-    observed = _observe(cluster)
-    if not (observed and observed.primary):  # the database comes first, and only a primary shows its settings
-        assessment = start(cluster)
-        cluster, observed = _reopened(cluster), assessment.status
-    found = _find(cluster, observed)
-    edits = _chosen(found, cluster, operator, is_agreed=is_agreed) if may_carry else _Edits(service=found.service)
-    edits = replace(edits, of_service=[*edits.of_service, *filter(findings.cuts_off, found.of_service)])
+    choose = partial(_chosen, operator=operator, is_agreed=is_agreed) if may_carry else _unasked
+    observed = None
+    with suppress(HaopError, OSError):  # `start` reports the reason, or repairs it
+        observed = cluster.engine.observe()
+    # Also without a primary: a higher mem_limit may be what lets the nodes start.
+    cluster, assessment = _apply(cluster, choose(_find(cluster, observed), cluster), operator, start)
+    if may_carry and not (observed and observed.primary):  # ALTER SYSTEM and the image need a running cluster
+        cluster = _reopened(cluster)
+        edits = choose(replace(_find(cluster, assessment.status), of_service=()), cluster)
+        if edits.lines(None):
+            return _apply(cluster, edits, operator, start)
+    return cluster, assessment
+
+
+def _apply(cluster: Cluster, edits: _Edits, operator: Operator, start: Start) -> tuple[Cluster, status.Assessment]:
     if edits.image:  # first, because a setting may need a library of that image
-        assessment = assessment or start(cluster)
+        start(cluster)
         cluster, edits = _with_image(_reopened(cluster), edits, operator)
-    has_edits = bool(edits.lines(None))
-    if has_edits or not assessment:
-        cluster = _with_configuration(cluster, edits) if has_edits else cluster
-        assessment = _start_with_networks(cluster, edits, operator, start)
-    if has_edits:
-        audit.record(cluster.project, "carry edits", "; ".join(edits.lines(cluster.project.spec.application.service)))
-    if found.service:
+    if not (lines := edits.lines(cluster.project.spec.application.service)):
+        assessment = start(cluster)
         _remember(cluster, assessment, edits)
-    return cluster, _without_carried(cluster, assessment) if has_edits and found.service else assessment
-
-
-def _observe(cluster: Cluster) -> ClusterStatus | None:
-    try:
-        return cluster.engine.observe()
-    except (HaopError, OSError):  # `haop up` reports the reason, or repairs it
-        return None
+        return cluster, assessment
+    cluster = _with_configuration(cluster, edits)
+    assessment = start(cluster)
+    audit.record(cluster.project, "carry edits", "; ".join(lines))
+    if not edits.service:
+        return cluster, assessment
+    cluster = _reopened(cluster)
+    _change_networks(cluster, edits, operator)
+    _remember(cluster, assessment, edits)
+    return cluster, _observed_again(cluster, assessment)
 
 
 def _reopened(cluster: Cluster) -> Cluster:
@@ -91,20 +97,36 @@ def _reopened(cluster: Cluster) -> Cluster:
     return Cluster.of(desired_configuration.read(applied).project)
 
 
-def _find(cluster: Cluster, observed: ClusterStatus) -> _Edits:
-    altered, service = alter_system.drifts(cluster, observed), None
-    if altered:  # an edit of haop.toml that is not applied yet may be the later one
-        applied = desired_configuration.applied_project(cluster.project.root).spec.parameters
-        altered = [replace(each, is_conflict=each.of_cluster != applied.get(name_of(each.key))) for each in altered]
-    if cluster.project.spec.application.service:
-        from haop.drift.service import read
+def _find(cluster: Cluster, observed: ClusterStatus | None) -> _Edits:
+    with tolerated("haop could not look for edits to carry over", HaopError, OSError):
+        if observed:
+            return replace(_of_service(cluster, observed), altered=_altered(cluster, observed))
+    return _Edits()
 
-        service = read(cluster, observed)
-    if not (service and service.override):
-        return _Edits(altered=altered)
-    image = service.edited_image
+
+def _altered(cluster: Cluster, observed: ClusterStatus) -> list[Drift]:
+    if not (altered := alter_system.drifts(cluster, observed)):
+        return []
+    # An edit of haop.toml that is not applied yet may be the later one.
+    applied = desired_configuration.applied_project(cluster.project.root).spec.parameters
+    return [replace(each, is_conflict=each.of_cluster != applied.get(name_of(each.key))) for each in altered]
+
+
+def _of_service(cluster: Cluster, observed: ClusterStatus) -> _Edits:
+    if not cluster.project.spec.application.service:
+        return _Edits()
+    from haop.drift.service import read
+
+    if not ((service := read(cluster, observed)) and service.override):
+        return _Edits()
+    image = service.edited_image if observed.primary else None
     image = image if image and image.major == cluster.project.spec.postgres else None  # else it needs `haop upgrade`
-    return _Edits(service=service, of_service=service.drifts, image=image, altered=altered)
+    return _Edits(service=service, of_service=service.drifts, image=image)
+
+
+def _unasked(found: _Edits, _cluster: Cluster) -> _Edits:
+    """Return the only edit that needs no consent: the override must not keep the application from its database."""
+    return _Edits(service=found.service, of_service=[*filter(findings.cuts_off, found.of_service)])
 
 
 def _chosen(found: _Edits, cluster: Cluster, operator: Operator, *, is_agreed: bool) -> _Edits:
@@ -119,7 +141,7 @@ def _chosen(found: _Edits, cluster: Cluster, operator: Operator, *, is_agreed: b
         operator.announce("these edits have not reached all nodes:")
         operator.tell(lines)
         if not (is_agreed or operator.agrees(f"Carry them into {CONFIG}, and apply them?")):
-            return _Edits(service=found.service)
+            return _unasked(found, cluster)
 
     def replaces(origin: str | None, drift: Drift) -> bool:
         if operator.can_answer and not operator.assumes_yes:
@@ -127,9 +149,10 @@ def _chosen(found: _Edits, cluster: Cluster, operator: Operator, *, is_agreed: b
         operator.warn(f"not carried over: {origin}: {drift}", "write the value that you want into both")
         return False
 
+    conflicts = [each for each in found.of_service if each.is_conflict and replaces(name, each)]
     return replace(
         offered,
-        of_service=[*offered.of_service, *(it for it in found.of_service if it.is_conflict and replaces(name, it))],
+        of_service=[*offered.of_service, *conflicts, *_unasked(found, cluster).of_service],
         altered=[*offered.altered, *(it for it in found.altered if it.is_conflict and replaces("ALTER SYSTEM", it))],
     )
 
@@ -144,7 +167,7 @@ def _with_image(cluster: Cluster, edits: _Edits, operator: Operator) -> tuple[Cl
     plan = minor.plan(cluster, programs, operator)
     if not (plan.is_empty or operator.consent([*plan.lines()])):
         operator.warn("nothing was carried over, because the new image needs a restart", "to allow it, add --yes")
-        return cluster, _Edits(service=edits.service)
+        return cluster, _unasked(edits, cluster)
     for warning in () if plan.is_empty else minor.upgrade(plan, operator)[1]:
         operator.warn(warning)
     return _reopened(cluster), edits
@@ -205,20 +228,16 @@ def _with_parameter(text: str, name: str, value: str | None) -> str:
     return toml_text.with_document(text, document)
 
 
-def _start_with_networks(cluster: Cluster, edits: _Edits, operator: Operator, start: Start) -> status.Assessment:
-    """Start the cluster; then take the service and the nodes off the networks that the service has left."""
-    assessment = start(cluster)
+def _change_networks(cluster: Cluster, edits: _Edits, operator: Operator) -> None:
+    """Take the service and the nodes off the networks that the service has left, or put it on the default one."""
     for drift in edits.of_service:
         if drift.key == DEFAULT_NETWORK:
-            _set_default_network(_reopened(cluster), operator, is_joined=drift.value is not None)
+            _set_default_network(cluster, operator, is_joined=drift.value is not None)
         elif kind_of(drift.key) == NETWORK and drift.value is None:
             for node in cluster.project.spec.nodes:
-                containers = cluster.runtime.containers(node.name)
-                if (found := containers.inspect(node.name)) and name_of(drift.key) in found["NetworkSettings"][
-                    "Networks"
-                ]:
-                    containers.disconnect(node.name, name_of(drift.key))
-    return assessment
+                containers, network = cluster.runtime.containers(node.name), name_of(drift.key)
+                if (found := containers.inspect(node.name)) and network in found["NetworkSettings"]["Networks"]:
+                    containers.disconnect(node.name, network)
 
 
 def _set_default_network(cluster: Cluster, operator: Operator, *, is_joined: bool) -> None:
@@ -239,10 +258,12 @@ def _set_default_network(cluster: Cluster, operator: Operator, *, is_joined: boo
 
 def _remember(cluster: Cluster, assessment: status.Assessment, edits: _Edits) -> None:
     """Store the keys that have reached the nodes, and the unsupported ones that the operator has seen, as read."""
+    if not edits.service:
+        return
     from haop.drift.service import read
 
     with tolerated("haop status may name an edit that has arrived", HaopError, OSError):
-        if service := read(_reopened(cluster), assessment.status) if edits.lines(None) else edits.service:
+        if service := read(cluster, assessment.status) if edits.lines(None) else edits.service:
             needs_restart = any(each.code == "restart-needed" for each in assessment.findings)
             baseline = service.baseline if needs_restart else service.advanced
             seen = {each.key: str(each.value) for each in edits.of_service if not each.is_supported}
@@ -251,7 +272,7 @@ def _remember(cluster: Cluster, assessment: status.Assessment, edits: _Edits) ->
                 BASELINE.write(cluster.project, baseline)
 
 
-def _without_carried(cluster: Cluster, assessment: status.Assessment) -> status.Assessment:
+def _observed_again(cluster: Cluster, assessment: status.Assessment) -> status.Assessment:
     """Return the status again, since the last one is from before the networks and the baseline were changed."""
     new = status.observe(Cluster.of(desired_configuration.applied_project(cluster.project.root)))
     notes = (each for each in assessment.findings if each.code not in findings.CODES)

@@ -23,7 +23,8 @@ class DriftFeature(Feature):
         from haop.drift.records import BASELINE
 
         project, status = cluster.project, cluster.engine.observe()
-        alter_system.reset_configured(cluster, status)
+        with tolerated("ALTER SYSTEM may override a later edit of haop.toml"):
+            alter_system.reset_configured(cluster, status)
         if not project.spec.application.service:
             return
         from haop.application.adoption_record import AdoptionRecord

@@ -170,7 +170,14 @@ ALERTS = (
     OTHER,
     TEST,
     Alert("HaopServiceEdited", "info", 0, "An edit of the adopted service has not reached PostgreSQL", is_notice=True),
-    Alert("HaopSettingsAltered", "info", 0, "A failover would drop settings of ALTER SYSTEM", is_notice=True),
+    Alert(
+        "HaopSettingsAltered",
+        "info",
+        0,
+        "A failover would drop settings of ALTER SYSTEM",
+        needs_all_nodes=True,
+        is_notice=True,
+    ),
     Alert("HaopDrillOverdue", "info", 0, "A drill is overdue"),
 )
 BY_NAME = {alert.name: alert for alert in ALERTS}

@@ -137,6 +137,15 @@ def test_edits_are_named_sent_once_and_carried_only_with_the_flag(shop):
     assert variables(stack) == "another"
 
 
+def test_higher_limit_is_carried_while_the_nodes_are_down(shop):
+    shop.script("down")
+    shop.stack.edit("mem_limit: ", "mem_limit: 768m # ")
+    shop.script("up --carry-edits")
+    assert shop.of_nodes("{{.HostConfig.Memory}}") == {str(768 * 2**20)}
+    shop.deploy()
+    assert shop.notes() == {}
+
+
 def variables(stack):
     return stack.await_sql("CREATE TEMP TABLE t (v text); COPY t FROM PROGRAM 'echo $TOKEN$GONE'; TABLE t")
 
