@@ -44,7 +44,7 @@ PLAIN_DEFAULTS = {
 # health check, the backup service, the link of a follower, the exporter, and a command.
 OWN_CONNECTIONS = 12
 _LOGS_LOCK_WAITS_SINCE = 19
-SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
+_SECRET_SETTING, _HIDDEN = re.compile(r".*\..*(pass|secret|key|token).*"), "(not shown)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -206,7 +206,7 @@ def as_in_plain_container(settings: Mapping[str, str], major: int) -> dict[str, 
 
 def shown_settings(spec: ClusterSpec) -> dict[str, str]:
     """Return the cluster's PostgreSQL settings for display, hiding the values that seem to be secret."""
-    return {name: _HIDDEN if SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
+    return {name: _HIDDEN if _SECRET_SETTING.fullmatch(name) else value for name, value in spec.parameters.items()}
 
 
 def _application_role(old: OldContainer, server: OldServer, database: OldDatabase, known: Collection[str]) -> str:
@@ -471,7 +471,7 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
     """Yield remarks on databases and settings; `dropped` settings are not carried over."""
     others = [name for name in server.names if name not in {"postgres", spec.database}]
     outdated = [database.name for database in server.databases if not database.collation_matches]
-    hidden = [name for name in spec.parameters if SECRET_SETTING.fullmatch(name)]
+    hidden = [name for name in spec.parameters if _SECRET_SETTING.fullmatch(name)]
     unsafe = [name for name in _UNSAFE if spec.parameters.get(name) == "off"]
     if others:
         yield Remark(

@@ -64,12 +64,16 @@ def up_with_edits(
         observed = cluster.engine.observe()
     # Also without a primary: a higher mem_limit may be what lets the nodes start.
     cluster, assessment = _apply(cluster, choose(_find(cluster, observed), cluster), operator, start)
-    if may_carry and not (observed and observed.primary):  # ALTER SYSTEM and the image need a running cluster
+    if may_carry and not _is_running(observed):  # ALTER SYSTEM and the image need a running cluster
         cluster = _reopened(cluster)
         edits = choose(replace(_find(cluster, assessment.status), of_service=()), cluster)
         if edits.lines(None):
             return _apply(cluster, edits, operator, start)
     return cluster, assessment
+
+
+def _is_running(observed: ClusterStatus | None) -> bool:
+    return bool(observed and observed.primary and observed.standbys)
 
 
 def _apply(cluster: Cluster, edits: _Edits, operator: Operator, start: Start) -> tuple[Cluster, status.Assessment]:
@@ -98,14 +102,17 @@ def _reopened(cluster: Cluster) -> Cluster:
 
 
 def _find(cluster: Cluster, observed: ClusterStatus | None) -> _Edits:
-    with tolerated("haop could not look for edits to carry over", HaopError, OSError):
-        if observed:
-            return replace(_of_service(cluster, observed), altered=_altered(cluster, observed))
-    return _Edits()
+    found = _Edits()
+    if observed:
+        with tolerated("edits of the service cannot be carried over", HaopError, OSError):
+            found = _of_service(cluster, observed)
+        with tolerated("settings of ALTER SYSTEM cannot be carried over", HaopError, OSError):
+            found = replace(found, altered=_altered(cluster, observed))
+    return found
 
 
 def _altered(cluster: Cluster, observed: ClusterStatus) -> list[Drift]:
-    if not (altered := alter_system.drifts(cluster, observed)):
+    if not (altered := _is_running(observed) and alter_system.drifts(cluster, observed)):
         return []
     # An edit of haop.toml that is not applied yet may be the later one.
     applied = desired_configuration.applied_project(cluster.project.root).spec.parameters
@@ -117,9 +124,13 @@ def _of_service(cluster: Cluster, observed: ClusterStatus) -> _Edits:
         return _Edits()
     from haop.drift.service import read
 
-    if not ((service := read(cluster, observed)) and service.override):
+    if not (service := read(cluster, observed)):
         return _Edits()
-    image = service.edited_image if observed.primary else None
+    if not service.override:
+        if service.drifts or service.edited_image:
+            raise HaopError("Compose cannot read your files; set the variables that `docker compose config` needs")
+        return _Edits()
+    image = service.edited_image if _is_running(observed) else None
     image = image if image and image.major == cluster.project.spec.postgres else None  # else it needs `haop upgrade`
     return _Edits(service=service, of_service=service.drifts, image=image)
 
@@ -265,9 +276,9 @@ def _remember(cluster: Cluster, assessment: status.Assessment, edits: _Edits) ->
     with tolerated("haop status may name an edit that has arrived", HaopError, OSError):
         if service := read(cluster, assessment.status) if edits.lines(None) else edits.service:
             needs_restart = any(each.code == "restart-needed" for each in assessment.findings)
-            baseline = service.baseline if needs_restart else service.advanced
+            baseline = service.advanced
             seen = {each.key: str(each.value) for each in edits.of_service if not each.is_supported}
-            baseline = replace(baseline, service=baseline.service | seen)
+            baseline = replace(baseline, service=baseline.service | seen, awaiting=(*service.carried,) * needs_restart)
             if baseline != BASELINE.read_if_intact(cluster.project):
                 BASELINE.write(cluster.project, baseline)
 

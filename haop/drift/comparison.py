@@ -159,5 +159,5 @@ def _meaning(value: str, definition: Definition) -> str | float:
 
 
 def _is_public(name: str, value: str) -> bool:
-    is_secret = rules.SECRET_SETTING.fullmatch(name) or name.endswith(("_command", "_conninfo"))
+    is_secret = "." in name or name.endswith(("_command", "_conninfo"))  # an application may name its key anything
     return not is_secret and bool(_HARMLESS.fullmatch(value))

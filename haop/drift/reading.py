@@ -30,6 +30,7 @@ LIMITS = {"mem_limit": "memory", "cpus": "cpus", "shm_size": "shm_size", "platfo
 LISTS = ("extra_hosts", "dns", "dns_search")
 _OF_CONTAINER = frozenset({"mem_limit", "cpus", "shm_size", MOUNT, *LISTS})
 _NOT_FOR_NODES = (KeyHandling.NAMED, KeyHandling.CHECKED, KeyHandling.REFUSED)
+_DATA_BEFORE_18 = "/var/lib/postgresql/data"
 _OVER_HOSTS = frozenset({*LIMITS, SETTING})
 
 
@@ -46,7 +47,7 @@ class Reading:
     def covers(self, key: str) -> bool:
         """Return whether the key was read, so that the service lacks it if `values` do."""
         is_read = self.kinds is None or kind_of(key) in self.kinds
-        return is_read and self.unknown.isdisjoint({key, kind_of(key)})
+        return is_read and key not in self.unknown and (key in self.values or kind_of(key) not in self.unknown)
 
 
 def kind_of(key: str) -> str:
@@ -93,8 +94,10 @@ def of_service(
     compose, data = _compose(container, spec, container.own_environment.get("PGDATA", ""))
     files = _mounted_files(merged, name, container)
     settings, unsupported = _settings(config, files, PurePosixPath(data.mount, data.before), spec)
-    unknown = {SETTING} if "config_file" in unsupported else set()
-    # A variable that comes from the shell of a deployment is empty in any other shell.
+    unknown = {SETTING} if files.has_failed else set()
+    # A value that comes from the shell of a deployment is empty in any other shell.
+    in_command, _ = server_settings.command_settings(config.get("command") or ())
+    unknown |= {f"{SETTING} {key}" for key, value in in_command.items() if not value}
     unknown |= {f"{VARIABLE} {key}" for key, value in container.own_environment.items() if not value}
 
     unsupported |= {f"{MOUNT} {each.at}": each.source for each in container_settings.mounts_left(container, data)}
@@ -103,12 +106,13 @@ def of_service(
         unsupported[key] = json.dumps(config.get(key) or config["deploy"]["resources"]["reservations"], sort_keys=True)
     if port := container.own_environment.get("PGPORT"):
         unsupported[f"{VARIABLE} PGPORT"] = port
-    if data.volume not in spec.application.volumes.values():
-        unsupported["data volume"] = data.volume
+    unsupported["data volume"] = data.volume
     variables = _own_variables(container.own_environment, of_image)
     values = _values(replace(compose, platform=config.get("platform")), settings, variables)
     values |= {DEFAULT_NETWORK: "joined"} if "default" in config.get("networks", {}) else {}
-    digests = {key: _digest(text.replace(folder, ".")) for key, text in unsupported.items()}
+    digests = {  # they outlast a rename of the folder
+        key: _digest(text.replace(folder, ".").removeprefix(f"{merged['name']}_")) for key, text in unsupported.items()
+    }
     reading = Reading(values=values, unsupported=digests, variables=variables, unknown=frozenset(unknown))
     return _for_deployment(reading, spec)
 
@@ -158,10 +162,11 @@ def _variables(env: Mapping[str, str]) -> dict[str, str]:
 
 def _compose(container: ContainerSettings, spec: ClusterSpec, data: str) -> tuple[ComposeSpec, AdoptedVolume]:
     """Return the table `[compose]` that an adoption of this container would write, and its data volume."""
+    # After a major upgrade the service may still have the layout of its former version.
     layout = image_layout(spec.postgres)
-    data = data or (layout.data if nearest_version(spec.postgres).volume_above_data else layout.mount)
-    none = AdoptedVolume(volume="no volume", mount=data, before=".", after=".")
-    volume = AdoptedVolume.of(container.mounts, data, spec.postgres) or none
+    paths = [data] if data else [layout.data] * nearest_version(spec.postgres).volume_above_data + [_DATA_BEFORE_18]
+    found = (AdoptedVolume.of(container.mounts, path, spec.postgres) for path in paths)
+    volume = next(filter(None, found), AdoptedVolume(volume="no volume", mount=paths[0], before=".", after="."))
     return container_settings.carry_over(ComposeSpec(), container, volume, connects_out=True), volume
 
 

@@ -11,6 +11,7 @@ class Baseline:
 
     service: dict[str, str]
     cluster: dict[str, str]
+    awaiting: tuple[str, ...] = ()  # the keys that were carried over without the restart that they may need
 
 
 BASELINE = Record(

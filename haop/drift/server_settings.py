@@ -20,15 +20,20 @@ class MountedFiles:
     folders: Mapping[str, str]  # bind mounts: the source by the mount point
     texts: Mapping[str, str] = field(default_factory=dict)  # of Compose's `configs`
     parsed: set[str] = field(default_factory=set)  # the paths that `file_settings` has read
+    has_failed: bool = False  # a mounted file could not be read, which may be different for another user
 
     def read(self, path: PurePosixPath) -> str:
         """Return a file's text. Raises `OSError` if it is in a volume or in the image, missing, or unreadable."""
         if str(path) in self.texts:
             return self.texts[str(path)]
         source = self.source(path)
-        if not source.is_file():  # a pipe would block
-            raise FileNotFoundError(path)
-        return source.read_text(encoding="utf-8-sig", errors="replace")
+        try:
+            if not source.is_file():  # a pipe would block
+                raise FileNotFoundError(path)
+            return source.read_text(encoding="utf-8-sig", errors="replace")
+        except PermissionError:
+            self.has_failed = True
+            raise
 
     def source(self, path: PurePosixPath) -> Path:
         """Return the path on this machine. Raises `OSError` if no bind mount has it."""

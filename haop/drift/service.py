@@ -21,6 +21,8 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus
+from haop.operations import desired_configuration
+from haop.state.core import replacement
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +42,9 @@ class Service:
     @property
     def carried(self) -> list[str]:
         """The keys that were edited, and that the cluster's configuration has since."""
-        return [*filter(self.comparison.agrees, self.comparison.edited(self._without_image))]
+        return sorted(
+            {*self.baseline.awaiting, *filter(self.comparison.agrees, self.comparison.edited(self._without_image))}
+        )
 
     @property
     def edited_image(self) -> ServiceImage | None:
@@ -169,6 +173,19 @@ def _first_baseline(
     elif cluster.project.spec.hosts:  # a move leaves the limits of the old machine behind
         trusted = frozenset(reading.LIMITS)
     baseline = comparison.first_baseline(trusted=trusted)
+    if not cluster.project.is_applied:  # so that an edit of haop.toml which is not applied yet is a conflict
+        applied = desired_configuration.applied_project(cluster.project.root)
+        on_default = {key: value for key, value in baseline.cluster.items() if key == DEFAULT_NETWORK}
+        baseline = replace(baseline, cluster=reading.of_cluster(applied.spec, applied.secrets().values) | on_default)
+    if not is_new and replacement.pending(cluster.project):  # haop.toml is from another machine, and may be newer
+        baseline = replace(
+            baseline,
+            cluster={
+                key: it
+                for key, it in baseline.cluster.items()
+                if comparison.agrees(key) or key not in comparison.service.values
+            },
+        )
     if not service_image:
         return baseline
     record = AdoptionRecord.read(cluster.project.root)

@@ -54,3 +54,4 @@ def test_standby_with_a_lower_limit_degrades_the_cluster_until_haop_up(haop, sho
     assert haop("-C", str(shop.project.root), "status").code == 3
     assert (done := haop("-C", str(shop.project.root), "up")).code == 0, done
     assert support.sql(shop, standby, "SHOW max_prepared_transactions") == [("5",)]
+    assert ((done := haop("-C", str(shop.project.root), "up", "--yes")).code, "restart" in done.err) == (0, False), done

@@ -40,7 +40,7 @@ EDITS = {
 
 
 def compared(spec=SPEC, env=None, top=None, **keys):
-    merged = {"services": {"db": SERVICE | keys}, "volumes": {"data": {"name": "shop_data"}}}
+    merged = {"name": "shop", "services": {"db": SERVICE | keys}, "volumes": {"data": {"name": "shop_data"}}}
     merged |= {"networks": {name: {"name": f"shop_{name}"} for name in ("default", "back")}, **(top or {})}
     service = reading.of_service(merged, "db", spec, "/shop", {"LANG": "C"})
     cluster = reading.of_cluster(spec, env or {}) | {reading.DEFAULT_NETWORK: "joined"}
@@ -75,6 +75,9 @@ def test_edit_is_written_into_haop_toml(key):
         {"environment": {"LANG": "C", "POSTGRES_PASSWORD": "new", "PGUSER": "shop", "FROM_SHELL": None}},
         {"shm_size": str(2**27), "labels": {"a": "b"}, "ports": [{"target": 5432}], "restart": "always"},
         {"networks": {"default": None, "back": None}},
+        {"command": ["-c", "work_mem="]},  # from a variable that this shell lacks
+        {"volumes": [DATA | {"target": "/var/lib/postgresql/data"}]},  # as before a major upgrade
+        {"top": {"name": "store", "volumes": {"data": {"name": "store_data"}}}},
     ],
 )
 def test_edit_that_changes_nothing_for_the_nodes_is_not_named(keys):
@@ -86,8 +89,11 @@ def test_edit_that_changes_nothing_for_the_nodes_is_not_named(keys):
     [
         ({"command": []}, "work_mem removed (haop.toml has 8MB)"),
         ({"command": [*SERVICE["command"], "-p", "5433"]}, "port (the nodes cannot get it)"),
-        ({"command": [*SERVICE["command"], "-c", "app.secret=hunter2"]}, "app.secret changed"),
-        ({"command": ["-c", "config_file=/in/a/volume.conf"]}, "config_file (the nodes cannot get it)"),
+        ({"command": [*SERVICE["command"], "-c", "app.jwt=hunter2"]}, "app.jwt changed"),
+        (
+            {"command": [*SERVICE["command"], "-c", "config_file=/in/the/image.conf"]},
+            "config_file (the nodes cannot get it)",
+        ),
         ({"environment": {"KEY": "hunter2"}}, "variable KEY changed"),
         ({"sysctls": {"net.core.somaxconn": "1"}}, "sysctls (the nodes cannot get it)"),
         ({"volumes": [DATA | {"source": "other"}]}, "data volume (the nodes cannot get it)"),
@@ -96,6 +102,12 @@ def test_edit_that_changes_nothing_for_the_nodes_is_not_named(keys):
 )
 def test_edit_is_named_without_its_secrets(keys, expected):
     assert edits(**keys) == [expected]
+
+
+def test_command_is_compared_beside_a_configuration_file_of_the_image():
+    command = ["-c", "config_file=/in/the/image.conf"]
+    before = compared(command=[*command, *SERVICE["command"]])
+    assert edits(before, command=[*command, "-c", "jit=off"]) == ["jit = off", "work_mem removed (haop.toml has 8MB)"]
 
 
 def test_nodes_leave_a_network_with_the_service():

@@ -24,8 +24,19 @@ _START_SECONDS = 300.0
 
 
 def pending(members: Members, outdated: Collection[str] = ()) -> Restarts:
-    """Return the settings and services that need a restart, on the nodes that answer."""
-    changes = {node.name: _pending_on(members, node.name) for node in members.observe().reachable}
+    """Return the settings and services that need a restart, on the nodes that answer.
+
+    A standby cannot go below a limit that the primary keeps, as after ALTER SYSTEM, so no restart is due for that.
+    """
+    observed = members.observe()
+    changes = {node.name: _pending_on(members, node.name) for node in observed.reachable}
+    if primary := observed.primary:
+        changing = {each.name for each in changes[primary.name]}
+        kept = {(name, str(value)) for name, value in primary.server.limits if name not in changing}
+        for node in observed.standbys:
+            changes[node.name] = tuple(
+                each for each in changes[node.name] if not (each.lowered and (each.name, each.current) in kept)
+            )
     return Restarts(settings=changes, outdated=tuple(outdated))
 
 
