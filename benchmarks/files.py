@@ -1,6 +1,6 @@
 """Compares the snapshots of an application's files with plain restic, and measures what stays in memory after one.
 
-    python -m benchmarks.files [FILES ...]     # figures are recorded only for the default, 10000 and 100000
+    python -m benchmarks.files [FILES ...]     # figures are recorded only for 10000 and 100000, the default
 
 It needs root and micromamba. Docker must run on this machine's kernel.
 """
@@ -51,7 +51,7 @@ def main() -> None:
                 print(f"{int(count):,} files", flush=True)
                 cells = measure(stack, cluster, restic, int(count))
                 print(f"  {cells}", flush=True)
-                if not sys.argv[1:]:
+                if count in TABLES["files"].columns:
                     record("files", count, cells)
 
 
