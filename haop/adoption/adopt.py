@@ -26,7 +26,7 @@ from haop.adoption import (
 from haop.adoption.container import OldContainerClient, connect_client
 from haop.adoption.facts import AdoptionPlan
 from haop.adoption.outage import AdoptionOutage
-from haop.application import adoption_record, compose_project, override_file, override_refresh
+from haop.application import adoption_record, compose_project, database_image, override_file, override_refresh
 from haop.application.adoption_record import AdoptionRecord
 from haop.cluster import Cluster, row_counters
 from haop.docker.containers import Containers
@@ -139,8 +139,16 @@ def _execute(
         record = record.save(folder, done=True)
         if record.override and not record.is_marked:
             placeholder_volume.mark(cluster, record)
-        apply(Cluster.of(load(folder)), NO_PROGRESS, {})  # `haop join` needs the applied record
+        with alongside(lambda: _cache_declared_image(cluster, record)):
+            apply(Cluster.of(load(folder)), NO_PROGRESS, {})  # `haop join` needs the applied record
     return assessment
+
+
+def _cache_declared_image(cluster: Cluster, record: AdoptionRecord) -> None:
+    """Cache the image that the adopted service declares, which spares `haop status` a run of Compose."""
+    if record.override:
+        with suppress(HaopError, OSError):
+            database_image.declared_image(cluster.project, record.override)
 
 
 def _take_over(

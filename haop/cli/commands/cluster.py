@@ -1,7 +1,7 @@
 """up, restart, down: the cluster as a whole."""
 
 from functools import partial
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -21,6 +21,10 @@ from haop.cli.options import JsonOption, YesOption, node_argument
 from haop.cli.output import show
 from haop.errors import Refused
 from haop.model.hint import Hint, only_up
+
+if TYPE_CHECKING:
+    from haop.cluster import Cluster
+    from haop.operations.status import Assessment
 
 _FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
 _CARRY_EDITS = (
@@ -91,9 +95,7 @@ def up(
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
-    from haop.drift import carry
-    from haop.operations import heal, images
-    from haop.operations.up import up as operation
+    from haop.operations import heal
 
     terminal = Terminal(yes)
     request = restore_options.request(
@@ -136,19 +138,30 @@ def up(
         for finding in unlogged.warnings(cluster, "after a restore"):
             terminal.warn(finding.message)
     else:
-        images.before_plan(cluster, terminal)
-        start = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
-        try:
-            cluster, assessment = carry.up_with_edits(cluster, terminal, start, is_agreed=carry_edits)
-        except MayLackCommits as doubt:
-            from haop.adoption.request import use_lone_volume
-
-            assessment = use_lone_volume(cluster, doubt, terminal)
+        cluster, assessment = _start(cluster, terminal, prune=prune, accept_loss=accept_loss, carry_edits=carry_edits)
     try:
         show(results.started(cluster, assessment), as_json)
     finally:  # also if the cluster is degraded
         if assessment.status.primary and not (yes or as_json):
             offer_install(ctx)
+
+
+def _start(
+    cluster: "Cluster", terminal: Terminal, *, prune: bool, accept_loss: bool, carry_edits: bool
+) -> tuple["Cluster", "Assessment"]:
+    """Start a cluster that has its data, with the edits that the operator agrees to."""
+    from haop.drift import carry
+    from haop.operations import images
+    from haop.operations.up import up as operation
+
+    images.before_plan(cluster, terminal)
+    start = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
+    try:
+        return carry.up_with_edits(cluster, terminal, start, is_agreed=carry_edits)
+    except MayLackCommits as doubt:
+        from haop.adoption.request import use_lone_volume
+
+        return cluster, use_lone_volume(cluster, doubt, terminal)
 
 
 def restart(
