@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from haop.agent import maintenance
 from haop.cluster import Cluster
+from haop.engines.base import Upgradable
 from haop.errors import HaopError, NoPrimary
 from haop.model.service import Endpoint, Job
 from haop.model.text import one_line
@@ -110,7 +111,8 @@ def _job(cluster: Cluster, former: Mapping[str, Sequence[str]]) -> Job:
         arguments.append(f"x{database.encode().hex()}")
         arguments += (" ".join(found[at : at + _PER_ARGUMENT]) for at in range(0, len(found), _PER_ARGUMENT))
     script = rendering.script("restore_sequences.sh", cluster.project.spec)
-    return Job(name="sequences", script=script, arguments=tuple(arguments), environment={})
+    image = cluster.engine.image if isinstance(cluster.engine, Upgradable) else None
+    return Job(name="sequences", script=script, arguments=tuple(arguments), environment={}, image=image)
 
 
 def _warnings(lines: Sequence[str]) -> list[str]:

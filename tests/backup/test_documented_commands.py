@@ -160,8 +160,10 @@ def delete_a_row(operator):
     operator.follow("psql -f", code=1)
     operator.values[CONFLICTS] = f"TABLE {Path(file).stem}.orders_conflicts"
     assert "it would violate odd" in operator.follow('psql -c "TABLE')
-    operator.sql("ALTER TABLE orders DROP CONSTRAINT odd")
     operator.sql(re.search(r"DROP SCHEMA .*", operator.follow("psql -f"))[0])
+    assert orders(operator.cluster) == [1]
+    operator.sql("ALTER TABLE orders DROP CONSTRAINT odd")
+    operator.type("psql", "-f", operator.type("restore", "--undo", commit).split()[-1])
     assert orders(operator.cluster) == [1, 2]
 
 
