@@ -125,6 +125,15 @@ def flush(site):
     site.manage("flush", "--no-input")
 
 
+def delete_users(site):
+    """The ORM's cascade, which is several statements."""
+    site.manage("shell", "-c", "from django.contrib.auth.models import User; User.objects.filter(id__gt=3).delete()")
+
+
+def update_all_books(site):
+    site.manage("shell", "-c", "from library.models import Book; Book.objects.update(price=0)")
+
+
 def migrate_zero(site):
     site.manage("migrate", "library", "zero")
 
@@ -142,6 +151,8 @@ def reset(site):
 @pytest.mark.parametrize(
     ("mistake", "options"),
     [
+        (delete_users, ["--undo"]),
+        (update_all_books, ["--undo"]),
         (flush, ["--undo"]),
         (migrate_zero, ["--table", "--undo"]),
         (load_an_old_dump, ["--before"]),
