@@ -91,7 +91,6 @@ def up(
       haop up --from-backup --to-time "2026-01-31 12:00"
     """
     defer_collection()
-    from haop.adoption.lone_volume import MayLackCommits
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
@@ -150,6 +149,7 @@ def _start(
     cluster: "Cluster", terminal: Terminal, *, prune: bool, accept_loss: bool, carry_edits: bool
 ) -> tuple["Cluster", "Assessment"]:
     """Start a cluster that has its data, with the edits that the operator agrees to."""
+    from haop.adoption.lone_volume import MayLackCommits
     from haop.drift import carry
     from haop.operations import images
     from haop.operations.up import up as operation
