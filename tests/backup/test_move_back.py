@@ -312,7 +312,7 @@ def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shared: 
     shop.create(f"{tables}; CREATE TABLE tags (id int)")
     printed = shop.restore(f"DROP TABLE users, posts, tags; {tables}", "--schema", "public")
     assert re.search("stay in restored_.* taken: public.(posts, public.users|users, public.posts)", printed)
-    assert ("Created again since the target" in printed, "not restored" in printed) == (True, False)
+    assert ("Created again since the target" in printed, re.findall("not restored.*", printed)) == (True, [])
     assert "moved back: public.tags" in shop.move_back(printed)
 
     shop.sql("DROP TABLE public.users, public.posts")

@@ -73,6 +73,9 @@ def _left_out(manifest: Manifest, moves: Moves, choice: StepChoice, owner: str) 
     # The live tables beside those that stay behind have their own keys, triggers and grants.
     behind = {each.key for each in moves.left_behind}
     untouched = choice.dependents(each.key for each in manifest.objects if each.unit in behind)
+    # So has a schema that still exists.
+    existing = {each.key for each in manifest.homes if each.name not in moves.new_schemas}
+    untouched += [step for step in manifest.steps if not step.label and existing.intersection(step.causes)]
     missing -= {(step.kind, step.name) for step in (*choice.chosen, *untouched)}
     missing |= {(step.kind, step.name) for step in choice.impossible if step.kind and step.name}
     for schema in manifest.homes:
