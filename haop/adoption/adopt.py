@@ -147,7 +147,7 @@ def _execute(
 def _cache_declared_image(cluster: Cluster, record: AdoptionRecord) -> None:
     """Cache the image that the adopted service declares, which spares `haop status` a run of Compose."""
     if record.override:
-        with suppress(HaopError, OSError):
+        with suppress(HaopError, OSError):  # only a cache; Compose reports its broken files
             database_image.declared_image(cluster.project, record.override)
 
 

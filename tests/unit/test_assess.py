@@ -121,6 +121,15 @@ SITUATIONS = [
         "error not-streaming db2",
     ),
     row(
+        "standby streams, but its replay is paused for a higher limit of the primary",
+        cluster(
+            primary("db1", limits=(("max_connections", 200),)),
+            standby("db2", replay_wait_event="RecoveryPause", limits=(("max_connections", 100),)),
+        ),
+        DEGRADED,
+        "error replay-blocked db2",
+    ),
+    row(
         "standby does not connect while it replays late on purpose",
         cluster(primary("db1"), standby("db2", receiver=None, replay_wait_event="RecoveryApplyDelay", delay="1h")),
         DEGRADED,

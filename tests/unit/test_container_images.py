@@ -83,8 +83,9 @@ def test_kept_definition_is_used_only_while_a_placeholder_exists(tmp_path, monke
     definition = {"config": {"Image": "pg:17"}}
     monkeypatch.setattr(definitions, "from_inspection", lambda *_: definition)
     monkeypatch.setattr(definitions, "create", create := Mock())
-    containers = MagicMock()
-    creator = ContainerCreator(project_in(tmp_path), containers, Mock(), Mock(), Mock())
+    containers, project = MagicMock(), project_in(tmp_path)
+    project.spec.application.shares_machine = False
+    creator = ContainerCreator(project, containers, Mock(), Mock(), Mock())
     creator.start_placeholders()
     assert not creator.recreate_protected("db1")
 

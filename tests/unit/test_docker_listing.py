@@ -44,7 +44,7 @@ def move(client):
 READERS = {
     "adopt": move,
     "volume": lambda client: volumes.check_adopted(client, "db1", "shop_db1"),
-    "port": lambda client: preflight._check_port(stack(client), "db1", PORT),
+    "port": lambda client: preflight._check_free_port(stack(client), "db1", PORT),
     "fence": lambda client: stack(client).kill_volume_users("db1"),
 }
 

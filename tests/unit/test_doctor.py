@@ -540,6 +540,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "upgrade/unfinished.py",
         "adoption/findings.py",
         "adoption/unfinished.py",
+        "drift/findings.py",
         "operations/desired_configuration.py",
         "follow/application/coverage.py",
         "file_backup/findings.py",
