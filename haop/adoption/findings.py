@@ -51,6 +51,7 @@ def service_findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Findin
     yield from _service_replaced(record.override, container)
     if name := renamed_service.new_name(cluster.project, record):
         message = f"your Compose file has renamed {record.override.service} to {name}; to follow it: haop up"
+        message += "; docker compose up --detach"
         yield _note(code="service-renamed", message=message)
     at = placeholder_volume.deleted_at(cluster, record)
     if at and SYSTEM_CLOCK.now() - at < _REMOVAL_SHOWN and not adopted_volume.missing(cluster, status):

@@ -1,9 +1,11 @@
 """A cluster of which only the application's folder and the adopted volume are left, as on another machine.
 
-`haop up` goes on from that volume. It asks first unless the volume has the files of a primary that was shut down.
+`haop up` goes on from that volume. It asks first unless the volume has the files of a primary that was shut down, and
+the cluster has no backups, which could be newer.
 """
 
 from haop.application.adoption_record import AdoptionRecord
+from haop.backup.config import Archive
 from haop.cluster import Cluster, adopted_volume
 from haop.errors import Refused
 from haop.model.hint import Hint
@@ -41,17 +43,21 @@ def doubt(cluster: Cluster) -> MayLackCommits | None:
         return None
     states = {node.name: cluster.runtime.state(node.name).state for node in spec.nodes}
     node = next(iter(spec.application.volumes))
-    if states.pop(node) is not State.STOPPED or {*states.values()} != {State.ABSENT}:
+    if states.pop(node) is not State.STOPPED or {*states.values()} - {State.ABSENT}:
         return None
-    if not (why := adopted_volume.run(cluster, node, "doubt")):
+    has_backups = Archive.name in spec.sidecars
+    why = adopted_volume.run(cluster, node, "doubt") or ("the cluster has backups, which may be newer" * has_backups)
+    if not why:
         return None
+    from_backup = "to restore the backups instead, move its files away, then: haop up --from-backup; " * has_backups
     error = MayLackCommits(
         f"{spec.application.volumes[node]} has the only data on this machine, and they may lack commits: {why}",
         hint=Hint(
-            "to go on from them: haop adopt --use-files; if the cluster still exists elsewhere, run there: "
-            f"haop switchover --to {node}; haop down; then copy the volume again",
+            f"to go on from them: haop adopt --use-files; {from_backup}if the cluster still exists elsewhere, run "
+            f"there: haop switchover --to {node}; haop down; then copy the volume again",
             "adopt",
             "switchover",
+            "up",
         ),
     )
     error.node = node

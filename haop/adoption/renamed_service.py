@@ -1,12 +1,20 @@
 """Follows a rename of the adopted service in the application's Compose files."""
 
+import logging
 import tempfile
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from haop.application import compose_project, database_image, override_file, override_text, without_override
+from haop.application import (
+    compose_project,
+    database_image,
+    override_file,
+    override_text,
+    start_command,
+    without_override,
+)
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cluster import Cluster
@@ -18,6 +26,8 @@ from haop.errors import CommandFailed
 from haop.operations.apply import save_edits
 from haop.project import CONFIG, Edit, Project, claims, toml_text
 from haop.system.progress import Progress
+
+_LOG = logging.getLogger(__name__)
 
 
 def apply_rename(cluster: Cluster, progress: Progress) -> Cluster:
@@ -36,11 +46,12 @@ def apply_rename(cluster: Cluster, progress: Progress) -> Cluster:
         with claims.claim(project, project.spec.application.sidecars):
             _replace_container(cluster, old.service, new)
         replace(record, override=new).save(project.root)  # last: only the record knows the old name
+    _LOG.warning("clients of the host %s have no database until you run: %s", old.service, start_command.command(new))
     return cluster
 
 
 def new_name(project: Project, record: AdoptionRecord) -> str | None:
-    """Return the one service that mounts the adopted volume, if the user's files lack the recorded service."""
+    """Return the one service that mounts the adopted volume as its data, if the user's files lack the recorded service."""
     override = record.override
     if not (override and override_file.is_written(override)):
         return None
@@ -53,7 +64,8 @@ def new_name(project: Project, record: AdoptionRecord) -> str | None:
             name
             for name in merged["services"]
             for mount in compose_project.mounts(merged, name)
-            if mount.get("source") == record.taken.volume and not mount.get("read_only")
+            if (mount.get("source"), mount["target"]) == (record.taken.volume, record.taken.mount)
+            and not mount.get("read_only")
         ]
         return names[0] if len(names) == 1 and override.service not in merged["services"] else None
     return None

@@ -55,7 +55,7 @@ $(binds)
     # Clients of the socket have no address, which "0.0.0.0/0" does not match.
     acl admitted src $(allowed_sources | tr '\n' ' ')
     tcp-request inspect-delay $((HAOP_WAIT + 5))s
-    tcp-request content reject if { src 0.0.0.0/0 } !admitted { lua.is_rejected -m bool }
+    tcp-request content reject if { src 0.0.0.0/0 } !admitted !{ lua.is_admitted -m bool }
     tcp-request content lua.await_server
     tcp-request content reject unless { var(txn.has_server) -m found }
     # No limit for idle sessions. Keepalives find dead clients, as in postgresql.conf.

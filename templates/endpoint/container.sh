@@ -56,7 +56,7 @@ PROFILE
 # The owner may mount a new folder for the socket, or an empty /run. The official image changes the folder's rights, too.
 prepare_socket_folder() {
     if [ -z "${HAOP_SOCKET:-}" ]; then return; fi
-    (umask 022 && mkdir -p "$HAOP_SOCKET") && rm -f "$HAOP_SOCKET/.s.PGSQL.$HAOP_PORT" || return 1
+    (umask 022 && mkdir -p "$HAOP_SOCKET") && rm -f "$HAOP_SOCKET/.s.PGSQL.$HAOP_PORT" "$HAOP_SOCKET/.s.PGSQL.${HAOP_SECOND_PORT:-$HAOP_PORT}" || return 1
     case $(stat -Lc %a "$HAOP_SOCKET") in *7) ;; *) chgrp 65534 "$HAOP_SOCKET" && chmod g+rwx "$HAOP_SOCKET" ;; esac
 }
 

@@ -23,10 +23,11 @@ local function log_rejection(address)
     log_line("WARNING", ("rejected a client from %s; to admit it, add its network to allow under [endpoint] in haop.toml, then: %s"):format(address, REMEDY))
 end
 
-core.register_fetches("is_rejected", function(txn)
+-- After an error there is no sample, and the client is rejected.
+core.register_fetches("is_admitted", function(txn)
     local address = txn.f:src()
-    if is_on_own_network(address) then return false end
+    if is_on_own_network(address) then return true end
     log_rejection(address)
-    return true
+    return false
 end)
 

@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import socket
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -393,7 +394,7 @@ def test_endpoint_hostnames_pass_verify_full(shop):
 
 
 @pytest.mark.runtimes("compose")
-def test_a_client_of_another_network_is_rejected(shop):
+def test_a_client_of_a_connected_network_is_admitted_and_a_stranger_rejected(shop):
     network, endpoint = f"{shop.project.spec.name}-other", stacks.container(shop, "endpoint")
     stacks.docker("network", "create", network)
     try:
@@ -406,7 +407,15 @@ def test_a_client_of_another_network_is_rejected(shop):
                 == 0
             )
 
-        assert (is_ready(shop.project.spec.name), is_ready(network)) == (True, False)
+        assert (is_ready(shop.project.spec.name), is_ready(network)) == (True, True)
+        process = stacks.docker("inspect", "--format", "{{.State.Pid}}", endpoint).strip()
+        stranger = ("nsenter", "--target", process, "--net", "ip", "address", "add", "192.0.2.7/32", "dev", "lo")
+        subprocess.run(stranger, check=True)
+        probe = ("run", "--rm", "--network", f"container:{endpoint}", f"postgres:{shop.project.spec.postgres}")
+        answers = [
+            stacks.try_docker(*probe, "pg_isready", "-h", host).returncode for host in ("127.0.0.1", "192.0.2.7")
+        ]
+        assert answers == [0, 2]
     finally:
         stacks.try_docker("network", "disconnect", network, endpoint)
         stacks.docker("network", "rm", network)
