@@ -51,7 +51,7 @@ def apply_rename(cluster: Cluster, progress: Progress) -> Cluster:
 
 
 def new_name(project: Project, record: AdoptionRecord) -> str | None:
-    """Return the one service that mounts the adopted volume as its data, if the user's files lack the recorded service."""
+    """Return the one service that has the adopted volume as its data, if the user's files lack the recorded one."""
     override = record.override
     if not (override and override_file.is_written(override)):
         return None
