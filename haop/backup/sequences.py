@@ -19,9 +19,11 @@ from haop.project import rendering
 from haop.system.progress import Progress
 
 REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"
+# last_value is NULL until a new or restarted sequence is used. A short sequence keeps half of its remaining numbers.
 _ADVANCE = (
-    "SELECT setval(format('%I.%I', schemaname, sequencename), least(max_value, last_value + 100000)) "
-    "FROM pg_sequences WHERE increment_by > 0"
+    "SELECT setval(name, at + least(100000, div(max_value::numeric - at, 2))::bigint) "
+    "FROM (SELECT name, max_value, coalesce(last_value, nextval(name)) AS at "
+    "FROM pg_sequences, format('%I.%I', schemaname, sequencename) AS name WHERE increment_by > 0 AND NOT cycle) AS s"
 )
 SKIP_AHEAD = f'before the application writes, skip ahead in each database: haop psql --superuser -c "{_ADVANCE}"'
 

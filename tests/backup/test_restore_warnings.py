@@ -9,6 +9,9 @@ from tests.backup.support import archived, await_archived, cleaned_up, take_back
 
 REMOTE = """CREATE FOREIGN DATA WRAPPER remote; CREATE SERVER billing FOREIGN DATA WRAPPER remote;
     CREATE USER MAPPING FOR shop SERVER billing"""
+SEQUENCES = """CREATE SEQUENCE public.numbers; CREATE SEQUENCE public.unused; CREATE SEQUENCE public.short AS smallint;
+    CREATE SEQUENCE public.imported RESTART 5000000; CREATE SEQUENCE public.wheel MAXVALUE 9 CYCLE"""
+AFTER_THE_SKIP = {"numbers": 100002, "unused": 100002, "short": 16385, "imported": 5100001, "wheel": 1}
 
 
 def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(runtime, haop, folder):
@@ -16,7 +19,7 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         where = ("-C", str(shop.project.root))
         support.sql(shop, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id", database="shop")
         support.sql(shop, "db1", REMOTE, database="shop")
-        support.sql(shop, "db1", "CREATE SEQUENCE public.numbers", database="shop")
+        support.sql(shop, "db1", SEQUENCES, database="shop")
         take_backup(shop)
         await_archived(shop)
         warning = "unlogged tables are empty after a restore: shop.public.baskets"
@@ -39,4 +42,5 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         assert "will be issued again" in done.err
         support.sql(shop, "db1", "SELECT nextval('public.numbers')", database="shop")
         assert haop(*where, *shlex.split(re.search("haop (psql .*)", done.err)[1])).code == 0
-        assert support.sql(shop, "db1", "SELECT nextval('public.numbers')", database="shop") == [(100002,)]
+        for name, number in AFTER_THE_SKIP.items():
+            assert support.sql(shop, "db1", f"SELECT nextval('public.{name}')", database="shop") == [(number,)]
