@@ -45,6 +45,7 @@ class Changes:
     counts: Mapping[Action, int]
     updated: Collection[str]  # the columns in which a row differs that exists both before and after
     nulls: Collection[str]  # the columns in which a row was NULL before
+    is_doubtful: bool  # a row to replace may merely have been updated
 
     def relation(self, suffix: str = "changes") -> str:
         """Return the SQL name of one of this table's tables in the restore's schema."""

@@ -12,6 +12,7 @@ from haop.backup.tables.load import copy_rows
 from haop.backup.tables.manifest import Manifest, TableDump
 from haop.backup.tables.move_back_file import identifier
 from haop.backup.undo.changes import ROWS_PER_TABLE, Action, Changes, all_of, any_of, same
+from haop.backup.undo.scope import Scope
 from haop.backup.undo.tables import Column, Table, members_query
 from haop.errors import HaopError
 from haop.postgres.connection import BoundedConnection, query
@@ -74,10 +75,10 @@ class Comparison:
                         pass
             dump.finish()
 
-    def compare(self, link: BoundedConnection, renewed: Collection[int], owner: str) -> list[Changes]:
+    def compare(self, link: BoundedConnection, scope: Scope, owner: str) -> list[Changes]:
         """Replace the copies with their differences, and give the schema to the owner.
 
-        Returns the tables that differ. In the `renewed` tables, two different rows with one key are not the same row.
+        Returns the tables that differ.
 
         Raises:
             HaopError: a crash of the server has emptied a copy.
@@ -87,11 +88,18 @@ class Comparison:
             link.execute("SET LOCAL jit = off; SET LOCAL work_mem = '64MB'")
             for number, (table, stem) in enumerate(zip(self._tables.values(), self._stems(), strict=True)):
                 changes = Changes(
-                    table=table, schema=self.schema, stem=stem, number=number, counts={}, updated=(), nulls=()
+                    table=table,
+                    schema=self.schema,
+                    stem=stem,
+                    number=number,
+                    counts={},
+                    updated=(),
+                    nulls=(),
+                    is_doubtful=table.root in scope.doubtful,
                 )
                 before, after = self._copy(table, "before"), self._copy(table, "after")
                 self._require_rows(link, before, after)
-                link.execute(_difference(changes, before, after, is_renewed=table.root in renewed).encode())
+                link.execute(_difference(changes, before, after, is_renewed=table.root in scope.renewed).encode())
                 link.execute(f"DROP TABLE {before}, {after}".encode())
                 if (changes := _summarize(link, changes)).counts:
                     link.execute(f"ANALYZE {changes.relation()} ({_planned_columns(table)})".encode())

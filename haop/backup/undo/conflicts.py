@@ -34,8 +34,9 @@ def of_own_rows(changes: Changes, restarted: Collection[int]) -> Iterator[str]:
     # If a parent has nothing but its key, nothing shows that the live row is the same one.
     is_recognizable = not table.children or len(table.writable) > len(table.key)
     is_back = changes.is_as("b") if is_recognizable else "false"
+    needs_row = "'update', 'replace'" if changes.is_doubtful else "'update'"
     reason = f"""CASE
-        WHEN l.ctid IS NULL THEN CASE x.action WHEN 'update' THEN 'the row was deleted since' END
+        WHEN l.ctid IS NULL THEN CASE WHEN x.action IN ({needs_row}) THEN 'the row was deleted since' END
         WHEN x.action = 'update' THEN CASE WHEN false THEN NULL{columns} END
         WHEN x.action = 'return' THEN CASE WHEN NOT {is_back} THEN 'another row has its primary key' END
         WHEN NOT {changes.is_as("a")} AND (x.action = 'remove' OR NOT {is_back}) THEN 'the row was edited since' END"""

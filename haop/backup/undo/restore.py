@@ -105,7 +105,7 @@ def execute(cluster: Cluster, plan: Plan, progress: Progress) -> Prepared:
         _load(cluster, plan, comparison, "before", progress)
         _load(cluster, plan, comparison, "after", progress)
         with progress.step("compare the rows"), _session(cluster, plan.endpoint, chosen) as link:
-            changes = comparison.compare(link, chosen.renewed, tables[0].owner)
+            changes = comparison.compare(link, chosen, tables[0].owner)
             if undo := _plan_file(cluster, link, plan, changes, comparison) if changes else None:
                 private_files.ensure_folder(path.parent)
                 private_files.write(path, file.render(undo, cluster.project.spec.postgres))

@@ -37,6 +37,7 @@ class Scope:
     is_default_database: bool
     tables: Mapping[int, str]  # by OID, with the names that they had then
     renewed: Collection[int]  # a key that is there before and after belongs to two different rows
+    doubtful: Collection[int]  # the renewed tables in which such a key may also belong to one updated row
     emptied_others: Mapping[int, str]  # the tables that lost rows, and that --table leaves out
     other_commits: int  # that changed these tables
     remarks: Sequence[str]
@@ -87,6 +88,7 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
         is_default_database=database == default_database,
         tables={oid: names[oid] for oid in rows if oid},
         renewed={oid for oid in rows if oid and _is_renewed(kinds[oid])},
+        doubtful={oid for oid in rows if oid and _is_doubtful(kinds[oid])},
         emptied_others={oid: names[oid] for oid in emptied - rows if oid},
         other_commits=others.total(),
         remarks=[] if request.tables else _remarks(own, others, rows, names),
@@ -148,7 +150,11 @@ def _cascades(others: Iterable[frozenset[_Effect]], tables: Collection[int | Non
 
 
 def _is_renewed(kinds: Collection[Kind]) -> bool:
-    return Kind.TRUNCATED in kinds or (Kind.DELETED in kinds and Kind.UPDATED not in kinds)
+    return Kind.TRUNCATED in kinds or (Kind.DELETED in kinds and Kind.UPDATED not in kinds) or _is_doubtful(kinds)
+
+
+def _is_doubtful(kinds: Collection[Kind]) -> bool:
+    return Kind.TRUNCATED not in kinds and {Kind.DELETED, Kind.INSERTED, Kind.UPDATED} <= {*kinds}
 
 
 def _remarks(

@@ -22,15 +22,18 @@ class Step(NamedTuple):
     is_other_row: bool  # a live row with this key is not the one that returns
 
 
-def undo(rules, before, after, live, *, truncated):
-    """Return the state after an undo that skips its conflicts, and the conflicts as pairs of table and key."""
+def undo(rules, before, after, live, *, truncated, doubtful):
+    """Return the state after an undo that skips its conflicts, and the conflicts as pairs of table and key.
+
+    The `doubtful` tables had deletes, inserts and updates.
+    """
     steps, skipped = {}, set()
     for table in live:
         for key in {*before[table], *after[table]}:
             old, new, now = (state[table].get(key) for state in (before, after, live))
             if old == new:
                 continue
-            if old and new and table not in truncated:
+            if old and new and table not in {*truncated, *doubtful}:
                 columns = {name for name in old if old[name] != new[name]}
                 steps[table, key] = Step(now and now | {name: old[name] for name in columns}, columns, False)
                 is_conflict = not now or any(now[name] not in {old[name], new[name]} for name in columns)
@@ -39,7 +42,7 @@ def undo(rules, before, after, live, *, truncated):
                 is_conflict = is_conflict or any(now[name] != old[name] for name in rest)
             else:
                 steps[table, key] = Step(old, {*(old or new)}, True)
-                is_conflict = now is not None and now not in (old, new)
+                is_conflict = now not in (old, new) if now else bool(old and new and table in doubtful)
             if is_conflict:
                 skipped.add((table, key))
     while True:

@@ -3,10 +3,14 @@
 import random
 from collections import Counter
 
+from haop.backup.changes import listing
+from haop.backup.changes.model import Kind
+from haop.backup.commit import Commit
 from tests.backup.undo import model
 from tests.backup.undo.model import Reference, Rules
 from tests.backup.undo.support import SKIP
 from tests.conftest import SEED
+from tests.support import Quiet
 
 HISTORIES = 24  # each in a schema of its own, so that two recoveries serve them all
 TABLES = """
@@ -144,6 +148,14 @@ def conflicts(database, restored):
     return found
 
 
+def with_every_kind_of_write(database, commit):
+    """The tables in which a commit has deleted, inserted and updated rows, as pairs of schema and name."""
+    with listing.between(database.cluster, Commit.parse(commit), Commit.parse(commit), Quiet()) as found:
+        (changes,) = (each.changes for each in found)
+    kinds = Kind.DELETED, Kind.INSERTED, Kind.UPDATED
+    return set.intersection(*({each.table for each in changes if each.kind is kind} for kind in kinds))
+
+
 def test_undo_equals_the_model(shop):
     writers = {f"h{number}": Writer(f"{SEED} {number}") for number in range(HISTORIES)}
     truncating = [*writers][::4]
@@ -161,8 +173,16 @@ def test_undo_equals_the_model(shop):
     prepared = shop.prepare(commit)
     shop.write(script({name: [each.any(is_later=True) for _ in range(2)] for name, each in writers.items()}))
     live = states()
+    mixed = with_every_kind_of_write(shop, commit)
     expected = {
-        name: model.undo(RULES, before[name], after[name], live[name], truncated=KEYS if name in truncating else ())
+        name: model.undo(
+            RULES,
+            before[name],
+            after[name],
+            live[name],
+            truncated=KEYS if name in truncating else (),
+            doubtful={table for schema, table in mixed if schema == name},
+        )
         for name in writers
     }
     skipped = Counter(place for _, places in expected.values() for place in places)

@@ -53,6 +53,12 @@ def test_rows_with_one_key_differ_after_a_truncation_or_without_updates():
     assert found.renewed == {ord("a"), ord("b")}
 
 
+@pytest.mark.parametrize("commits", [["deleted a, inserted a, updated a"], ["deleted a", "inserted a", "updated a"]])
+def test_update_does_not_hide_that_keys_may_be_reused(commits):
+    found = scope(*commits)
+    assert found.renewed == found.doubtful == {ord("a")}
+
+
 def test_table_option_ignores_what_happened_to_other_tables():
     found = scope("dropped a", "!columns-changed b", "deleted c", tables="c")
     assert found.tables == {ord("c"): "public.c"}

@@ -64,6 +64,20 @@ def test_reused_ids_give_no_row_another_parent(shop):
     assert shop.sql(matching) == [(18, True)]
 
 
+@on_newest
+def test_update_beside_reused_ids_gives_no_row_another_parent(shop):
+    shop.write(USERS)
+    commit = shop.commit("""
+        DELETE FROM users WHERE id < 4; INSERT INTO users VALUES (1, 'new1'), (2, 'new2');
+        UPDATE users SET name = 'edited' WHERE id IN (1, 9)""")
+    shop.write("INSERT INTO orders (owner, name) VALUES (2, 'new2'); DELETE FROM users WHERE id = 9")
+    prepared = shop.prepare(commit)
+    prepared.run(*SKIP)
+    matching = "SELECT count(*), bool_and(u.name = o.name) FROM public.orders o JOIN public.users u ON u.id = owner"
+    assert shop.sql(matching) == [(19, True)]
+    assert prepared.conflicts("users") == {2: "a row of public.orders refers to it", 9: "the row was deleted since"}
+
+
 def test_any_type_and_name_returns_exactly_and_no_trigger_fires(shop):
     shop.write(f"""
         CREATE TYPE mood AS ENUM ('good', 'bad'); CREATE DOMAIN positive AS int NOT NULL CHECK (VALUE > 0);
