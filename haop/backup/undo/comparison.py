@@ -5,7 +5,7 @@ belong to the superuser until the comparison is done. They are unlogged, so only
 """
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 
 from haop.backup.tables.load import copy_rows
@@ -47,6 +47,7 @@ class Comparison:
         self._tables = {each.oid: each for each in tables}
         self._rows: dict[str, int] = {}  # by the name of the copy
         self._files: Mapping[str, Sequence[Sequence[int]]] = {}  # of `files_query`, in the last state
+        self._existing: Collection[str] = ()  # the tables of `files_query` that were there before the commits
         self.gone: set[str] = set()  # the partitions and children that the live tables no longer have
 
     def load(self, link: BoundedConnection, dump: TableDump, state: str) -> None:
@@ -56,6 +57,8 @@ class Comparison:
             ColumnsChanged: a table differs from the live one.
         """
         self._files, *members = [*map(json.loads, b"".join(dump.rows()).splitlines())]
+        if state == "before":
+            self._existing = self._files.keys()
         for oid, shape, _ in members:
             if (table := self._tables.get(oid)) and table.shape != shape:
                 raise ColumnsChanged(table)
@@ -117,6 +120,10 @@ class Comparison:
             for oid, then in self._files.items()
             if oid in files and all({*old} - {*new} for old, new in zip(then, files[oid], strict=True))
         }
+
+    def created_since(self, files: Iterable[str]) -> set[int]:
+        """Return the tables that did not exist before the commits, given the live result of `files_query`."""
+        return {int(oid) for oid in files if oid not in self._existing}
 
     def _copy(self, table: Table, state: str) -> str:
         return f"{self.schema}.{state}_{table.oid}"

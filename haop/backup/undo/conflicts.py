@@ -58,7 +58,9 @@ def of_own_rows(changes: Changes, restarted: Collection[int]) -> Iterator[str]:
         )
 
 
-def among_rows(everything: Mapping[int, Changes], restarted: Collection[int]) -> Iterator[str]:
+def among_rows(
+    everything: Mapping[int, Changes], restarted: Collection[int], created: Collection[int]
+) -> Iterator[str]:
     """Yield the statements for the conflicts that depend on other rows; they are repeated until none finds a row.
 
     They also fill the table `rewritten`.
@@ -70,7 +72,7 @@ def among_rows(everything: Mapping[int, Changes], restarted: Collection[int]) ->
     for changes in everything.values():
         for key in changes.table.parents:
             if changes.may_set(_child_columns(key)):
-                yield from _missing_parents(changes, key, _members(key, everything), restarted)
+                yield from _missing_parents(changes, key, _members(key, everything), restarted, created)
         for key in changes.table.children:
             if changes.may_take_away(_parent_columns(key)) or changes.has(Action.REPLACE):
                 yield _staying_children(changes, key, everything.get(key.child_oid))
@@ -127,7 +129,7 @@ def _taken_keys(changes: Changes, index: Index) -> Iterator[str]:
 
 
 def _missing_parents(
-    changes: Changes, key: ForeignKey, parents: Sequence[Changes], restarted: Collection[int]
+    changes: Changes, key: ForeignKey, parents: Sequence[Changes], restarted: Collection[int], created: Collection[int]
 ) -> Iterator[str]:
     """Yield the statements for the rows that would refer to no row, or to another one than before."""
     number, columns = f"c.{changes.row}", _parent_columns(key)
@@ -150,6 +152,8 @@ def _missing_parents(
             referring += f" AND NOT EXISTS (SELECT FROM ({arriving}) AS p WHERE {_refers(key, 'p', 'c')})"
     if key.parent_root in restarted:
         yield _skip(changes, f"{key.parent} was emptied since, and has issued its ids again", number, referring)
+    if key.parent_root in created:
+        yield _skip(changes, f"{key.parent} was created since, so its ids may mean other rows", number, referring)
     reason = f"the row of {key.parent} that it refers to is gone"
     live = f"SELECT FROM {'' if key.is_partitioned else 'ONLY '}{key.parent} AS p WHERE {_refers(key, 'p', 'c')}"
     yield _skip(changes, reason, number, f"{referring} AND NOT EXISTS ({live})")

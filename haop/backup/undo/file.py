@@ -23,6 +23,9 @@ class Undo:
     changes: Sequence[Changes]  # of the tables that have any
     description: Description
     restarted: Collection[int]  # the tables that were emptied after the commits, and issue their ids again
+    created: Collection[int]  # the parents that are younger than the first commit, so their ids may mean other rows
+    files: str  # the result of `files_query`, for which `restarted` holds
+    files_query: str
     owner: str  # of the tables; all code runs as this role
     needs_superuser: bool  # as the login
     search_path: str  # as SQL; for the bodies of the functions that checks and indexes call
@@ -47,10 +50,12 @@ def render(undo: Undo, major: int) -> str:
         "lock": literal(f"LOCK TABLE {tables} IN EXCLUSIVE MODE"),
         "checksum": undo.description.checksum,
         "checksum_query": literal(undo.description.checksum_query),
+        "files": literal(undo.files),
+        "files_query": literal(undo.files_query),
         "own_conflicts": _block(
             1, (_execute(text) for each in changes for text in conflicts.of_own_rows(each, undo.restarted))
         ),
-        "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, undo.restarted))),
+        "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, undo.restarted, undo.created))),
         "reports": _block(1, (line for each in changes for line in _report(each))),
         "writes": _block(2, _writes(changes)),
     }

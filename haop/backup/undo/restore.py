@@ -223,7 +223,8 @@ def _plan_file(
 ) -> Undo:
     spec, chosen, owner = cluster.project.spec, plan.scope, changes[0].table.owner
     _require_trust(link, chosen, owner, {name for each in changes for _, name in conflicts.neighbours(each)})
-    ((files,),) = link.execute(files_query(_with_parents(plan)).encode())
+    watching = files_query(_with_parents(plan))
+    ((files,),) = link.execute(watching.encode())
     ((may_create,),) = link.execute(_MAY_CREATE, [owner])
     declared = {(database.name, database.owner) for database in spec.all_databases}
     can_log_in = spec.deployment.manages_nodes and (chosen.database, owner) in declared
@@ -234,6 +235,9 @@ def _plan_file(
         changes=changes,
         description=plan.description,
         restarted=comparison.restarted_since(json.loads(files)),
+        created=comparison.created_since(json.loads(files)),
+        files=files,
+        files_query=watching,
         owner=owner,
         needs_superuser=not (can_log_in and may_create),
         search_path=", ".join(dict.fromkeys(["pg_catalog", *safe_schemas(link, schemas, owner).values()])),

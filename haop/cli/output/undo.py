@@ -19,6 +19,10 @@ _VERBS = {
     Action.REPLACE: "replace",
     Action.REMOVE: "remove",
 }
+_SAME_ROWS = (
+    "if its ids still mean the same rows, as after a restore of that table: drop the foreign keys that refer to it, "
+    "repeat this command, run the undo, and add the keys again"
+)
 
 
 def other_commits(scope: Scope) -> str:
@@ -47,6 +51,9 @@ def prepared(project: Project, scope: Scope, result: Prepared) -> Result:
         return Result(
             [*lines, one_line(f"nothing to undo: {scope.commits} left the rows of {_tables(scope)} the same")]
         )
+    if new := {key.parent for each in undo.changes for key in each.table.parents if key.parent_root in undo.created}:
+        message = f"{', '.join(sorted(new))} was created since, so rows that would refer to it again are conflicts"
+        lines.append(partial(warn, one_line(message), _SAME_ROWS))
     return Result(
         [
             *lines,

@@ -232,6 +232,28 @@ def test_later_work_that_changes_what_a_key_means_is_a_conflict(shop):
 
 
 @on_newest
+def test_no_row_returns_to_a_parent_that_was_emptied_after_the_file_or_created_again(shop):
+    shop.write(USERS)
+    commit = shop.commit("DELETE FROM orders WHERE id = 1")
+    prepared = shop.prepare(commit)
+    shop.write("TRUNCATE users RESTART IDENTITY CASCADE; INSERT INTO users (name) VALUES ('stranger')")
+    assert "truncated or rewritten since this file was written" in prepared.run(*SKIP, code=1)
+
+    shop.write("""
+        DROP TABLE users CASCADE; CREATE TABLE users (id int PRIMARY KEY); INSERT INTO users VALUES (1);
+        ALTER TABLE orders ADD CONSTRAINT owned FOREIGN KEY (owner) REFERENCES users""")
+    prepared = shop.prepare(commit)
+    prepared.run(*SKIP)
+    assert shop.rows("orders") == [[]]
+    assert prepared.conflicts("orders") == {1: "public.users was created since, so its ids may mean other rows"}
+
+    assert "drop the foreign keys that refer to it" in " ".join(prepared.screen.split())
+    shop.write("ALTER TABLE orders DROP CONSTRAINT owned")
+    shop.prepare(commit).run()
+    assert shop.rows("orders") == [["(1,1,old1)"]]
+
+
+@on_newest
 def test_refusals_name_a_command_that_works(shop):
     shop.write(f"{USERS}; CREATE TABLE log (line text); INSERT INTO log VALUES ('a')")
     commit = shop.commit("DELETE FROM log; UPDATE users SET name = NULL")

@@ -19,6 +19,7 @@ DECLARE
     zone text := current_setting('TimeZone');
     written oid[] := ARRAY[{written}];
     checksum text;
+    files text;
     switch record;
     switch_on text[] := ARRAY[]::text[];
     statement text;
@@ -43,6 +44,11 @@ BEGIN
     EXECUTE {checksum_query} INTO checksum;
     IF checksum <> '{checksum}' THEN
         RAISE 'a column, a key or the owner of a table has changed since this file was written, so nothing was changed'
+            USING HINT = 'Repeat haop restore --undo.';
+    END IF;
+    EXECUTE {files_query} INTO files;
+    IF files <> {files} THEN
+        RAISE 'a table was truncated or rewritten since this file was written, so nothing was changed'
             USING HINT = 'Repeat haop restore --undo.';
     END IF;
 
