@@ -25,7 +25,7 @@ def with_sequences(cluster: Cluster, plan: restore.Plan, operator: Operator, *, 
     """
     if keep is False:
         return plan
-    found = sequences.survey(cluster)
+    found = sequences.survey(cluster, is_required=bool(keep))
     if found.problem:
         operator.warn(
             f"the present sequences cannot be read ({found.problem}): {sequences.REISSUED}", sequences.SKIP_AHEAD

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from haop.agent import maintenance
 from haop.cluster import Cluster
 from haop.engines.base import Upgradable
-from haop.errors import HaopError, NoPrimary
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Endpoint, Job
 from haop.model.text import one_line
 from haop.postgres.connection import BoundedConnection, connected, query
@@ -27,6 +27,8 @@ _ADVANCE = (
 )
 SKIP_AHEAD = f'before the application writes, skip ahead in each database: haop psql --superuser -c "{_ADVANCE}"'
 
+_NOT_KEPT = "cannot keep the sequences, so nothing was changed"
+_NOT_KEPT_HINT = "remove the cause and repeat the command, or repeat it with --no-keep-sequences"
 _ANSWER_SECONDS = 120.0
 _PER_ARGUMENT = 2_000  # Linux allows 128 KiB for an argument
 _NAMES_SHOWN = 5
@@ -40,11 +42,19 @@ class Survey:
     problem: str | None = None
 
 
-def survey(cluster: Cluster) -> Survey:
-    """Find out whether the present data have sequences that a restore could keep."""
+def survey(cluster: Cluster, *, is_required: bool) -> Survey:
+    """Find out whether the present data have sequences that a restore could keep.
+
+    Raises:
+        Refused: keeping them `is_required`, and a primary runs, but one of its databases cannot be read.
+    """
+    endpoint = None
     try:
-        return Survey(_databases(cluster, _primary(cluster)))
+        endpoint = _primary(cluster)
+        return Survey(_databases(cluster, endpoint))
     except HaopError as error:
+        if endpoint and is_required:
+            raise Refused(f"{_NOT_KEPT}: {error.message}", hint=_NOT_KEPT_HINT) from error
         return Survey(problem=error.message)
 
 
@@ -66,8 +76,7 @@ def kept(cluster: Cluster, node: str, progress: Progress) -> Iterator[list[str]]
                 with closing(cluster.runtime.run_job(node, _job(cluster, former), lambda _: None)) as output:
                     lines = b"".join(output).decode().splitlines()
         except HaopError as error:
-            hint = "remove the cause and repeat the command, or repeat it with --no-keep-sequences"
-            raise HaopError(f"cannot keep the sequences, so nothing was changed: {error.message}", hint=hint) from error
+            raise HaopError(f"{_NOT_KEPT}: {error.message}", hint=_NOT_KEPT_HINT) from error
         yield _warnings(lines)
 
 
@@ -102,13 +111,15 @@ def _hold(cluster: Cluster, endpoint: Endpoint, database: str, sessions: ExitSta
         link = stack.enter_context(_session(cluster, endpoint, database))
         link.execute("BEGIN")
         link.execute(query("backup/hold_sequences"))
+        link.execute(query("backup/sequence_position"))
         rows = link.execute(query("backup/sequences")).fetchall()
         sessions.enter_context(stack.pop_all())
-    return [f"{oid}:{name}:{'' if last is None else last}" for oid, name, last in rows]
+    return [f"{oid}:{name}:{last}" for oid, name, last in rows]
 
 
 def _job(cluster: Cluster, former: Mapping[str, Sequence[str]]) -> Job:
-    arguments = [query("backup/keep_sequences").format(sequences=query("backup/sequences").rstrip())]
+    position, sequences = query("backup/sequence_position").rstrip(), query("backup/sequences").rstrip()
+    arguments = [query("backup/keep_sequences").format(position=position, sequences=sequences)]
     for database, found in former.items():
         arguments.append(f"x{database.encode().hex()}")
         arguments += (" ".join(found[at : at + _PER_ARGUMENT]) for at in range(0, len(found), _PER_ARGUMENT))

@@ -16,13 +16,13 @@ SEQUENCES = """
     CREATE TABLE public.users (id int GENERATED ALWAYS AS IDENTITY); INSERT INTO public.users DEFAULT VALUES;
     CREATE SEQUENCE public.unused; CREATE SEQUENCE public.once; CREATE SEQUENCE public.down INCREMENT -2;
     CREATE SEQUENCE public.renamed; CREATE SEQUENCE public.anew; CREATE SEQUENCE public.dropped;
-    CREATE SEQUENCE public.lowered; SELECT setval('public.lowered', 500)"""
+    CREATE SEQUENCE public.imported; CREATE SEQUENCE public.lowered; SELECT setval('public.lowered', 500)"""
 LATER = """
     SELECT nextval('public.once'), setval('public.down', -301), setval('public.renamed', 400);
-    SELECT setval('public.lowered', 3);
+    SELECT setval('public.lowered', 3), setval('public.imported', 900, false);
     ALTER SEQUENCE public.renamed RENAME TO other; DROP SEQUENCE public.anew, public.dropped;
     CREATE SEQUENCE public.anew; SELECT setval('public.anew', 600)"""
-NEXT = {"unused": 1, "once": 2, "down": -303, "renamed": 401, "anew": 601, "lowered": 501}
+NEXT = {"unused": 1, "once": 2, "down": -303, "renamed": 401, "anew": 601, "lowered": 501, "imported": 900}
 SIGN_UP = "INSERT INTO public.users DEFAULT VALUES RETURNING id"
 
 
@@ -52,6 +52,11 @@ def test_sequences_keep_their_highest_values_while_the_application_writes(runtim
         query(shop, LATER)
         query(shop, "SELECT setval('public.numbers', 70)", ODD)
         assert "add --keep-sequences" in haop(*where, "restore", "--to-name", "good", "--dry-run").err
+
+        query(shop, "UPDATE pg_database SET datcollate = 'gone' || datcollate WHERE datname ~ '^-'")  # refuses sessions
+        done = haop(*where, "restore", "--to-name", "good", "--keep-sequences", "--yes")
+        assert (done.code, "--no-keep-sequences" in done.err) == (2, True), done
+        query(shop, "UPDATE pg_database SET datcollate = substr(datcollate, 5) WHERE datname ~ '^-'")
 
         with ThreadPoolExecutor() as pool:
             writer = pool.submit(sign_up_until_stopped, shop)

@@ -1,13 +1,10 @@
 -- Advances the sequences of a restored database to the numbers that haop.former lists as OID:NAME:LAST. Writes a line for
 -- each to the file haop.result: "raised", "same", or "unknown" and its name. PostgreSQL 15 and newer. A sequence is found by its OID, in case it
 -- was renamed, and by its name, in case it was created anew.
-CREATE FUNCTION pg_temp.position(sequence regclass, increment bigint, OUT last numeric) LANGUAGE plpgsql AS $$ BEGIN
-    EXECUTE format('SELECT last_value::numeric - CASE WHEN is_called THEN 0 ELSE sign($1::numeric) END FROM %s', sequence)
-    INTO last USING increment;
-END $$;
+{position}
 CREATE TEMP TABLE result AS
 WITH former AS (
-    SELECT split_part(each, ':', 1)::oid AS oid, split_part(each, ':', 2) AS name, nullif(split_part(each, ':', 3), '')::bigint AS last
+    SELECT split_part(each, ':', 1)::oid AS oid, split_part(each, ':', 2) AS name, split_part(each, ':', 3)::numeric AS last
     FROM regexp_split_to_table(current_setting('haop.former'), ' ') AS each WHERE each <> ''
 ), restored AS MATERIALIZED (
 {sequences}
@@ -22,7 +19,7 @@ WITH former AS (
 )
 SELECT CASE
     WHEN NOT is_known THEN 'unknown ' || encode(textsend(oid::regclass::text), 'hex')
-    WHEN (last::numeric - pg_temp.position(oid, seqincrement)) * seqincrement > 0 THEN 'raised ' || setval(oid, last)
+    WHEN (last - pg_temp.position(oid, seqincrement)) * seqincrement > 0 THEN 'raised ' || setval(oid, last::bigint)
     ELSE 'same' END
 FROM highest;
 DO $$ BEGIN EXECUTE format('COPY pg_temp.result TO %L', current_setting('haop.result')); END $$;

@@ -1,4 +1,4 @@
--- Each sequence that can be kept: its OID, a checksum of its name, and the last number that it has issued, if any.
--- PostgreSQL 15 and newer; needs a superuser.
-SELECT oid, left(encode(sha256(textsend(oid::regclass::text)), 'hex'), 12) AS name, pg_sequence_last_value(oid) AS last
+-- Each sequence that can be kept: its OID, a checksum of its name, and the last number that it may have issued.
+-- PostgreSQL 15 and newer; needs a superuser, and sequence_position.sql.
+SELECT oid, left(encode(sha256(textsend(oid::regclass::text)), 'hex'), 12) AS name, pg_temp.position(oid, seqincrement) AS last
 FROM pg_sequence JOIN pg_class ON oid = seqrelid WHERE relpersistence <> 't' AND NOT seqcycle
