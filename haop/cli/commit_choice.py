@@ -5,8 +5,8 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from haop.backup.changes import listing
-from haop.backup.changes.bursts import Entries
-from haop.backup.changes.model import Change, Query
+from haop.backup.changes.bursts import Entries, WholeBursts
+from haop.backup.changes.model import Change, Query, Transaction
 from haop.backup.changes.shortlist import shortlist
 from haop.backup.choice import Target
 from haop.backup.identifiers import format_table_name
@@ -55,6 +55,7 @@ def choose(cluster: Cluster, selection: TableSelection) -> tuple[Target, TableSe
             command = f"haop backup changes {options} --since {since.astimezone().date()}"
             Terminal().announce(f"these are the last and the largest of {count:,}; to see all: {command}")
         if change := _ask(changes, has_earlier=has_earlier):
+            change = _at_its_beginning(cluster, query, change)
             if change.table and len(selection.tables) == 1:
                 selection = replace(selection, tables=[change.table])
             return Target(before=change.commit), selection
@@ -62,6 +63,19 @@ def choose(cluster: Cluster, selection: TableSelection) -> tuple[Target, TableSe
         f"found no drop, delete, update or change of columns of {names} in the archive",
         hint="check the name and the database: haop backup changes; or give a target, such as --to-time or --latest",
     )
+
+
+def _at_its_beginning(cluster: Cluster, query: Query, change: Change) -> Change:
+    """Return a change as if the first commit of its burst had made it; that commit may be one of another table."""
+    whole = WholeBursts(lambda wider: listing.find(cluster, wider, Terminal()), query)
+    burst = whole.containing(Transaction(change.commit, change.time, change.database, [change]))
+    if not burst or burst.first.commit == change.commit or not burst.existed_before(change):
+        return change
+    first = burst.first.commit
+    Terminal().announce(
+        f"{change.commit} is one of {burst.commits:,} commits in a row; restoring to before the first, {first}"
+    )
+    return burst.backdated(change)
 
 
 def _show(title: str, changes: Sequence[Change]) -> None:

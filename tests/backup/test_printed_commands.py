@@ -148,6 +148,11 @@ def reset(site):
     site.manage("migrate")
 
 
+def first_commands(listed):
+    first_entry, _, _ = listed.partition("\n\n")  # after a reset, a slow migrate may be a second one
+    return re.findall(r"(?m)^ +(haop .*)", first_entry)
+
+
 @pytest.mark.parametrize(
     ("mistake", "options"),
     [
@@ -166,9 +171,9 @@ def test_printed_commands_give_the_earlier_schema_and_rows(site, mistake, option
     mistake(site)
     assert site.state() != before
 
-    listed = site.haop(f"haop backup changes --since {since.isoformat()}")
-    first_entry, _, _ = listed.partition("\n\n")  # after a reset, a slow migrate may be a second one
-    commands = re.findall(r"(?m)^ +(haop .*)", first_entry)
+    listing = f"haop backup changes --since {since.isoformat()}"
+    commands = first_commands(site.haop(listing))
+    assert first_commands(site.haop(f"{listing} --table library_book")) == commands
     assert [command.split()[2] for command in commands] == options
     for command, option in zip(commands, options, strict=True):
         printed = site.haop(command)

@@ -1,5 +1,6 @@
 """The screen of `haop backup changes`, and the choice of `haop restore --table`, on a listing without servers."""
 
+import heapq
 import json
 import subprocess
 import tracemalloc
@@ -69,10 +70,16 @@ def archive(folder, monkeypatch):
     """Stands in for the WAL, and records the queries and the restores."""
     support.make_project(folder / "shop")
     archive = SimpleNamespace(changes=[], unread=[], unknown=[], closed=[], present={}, queries=[], restores=[])
+    archive.of_other_tables = []
 
     def find(_cluster, query, _progress):
         archive.queries.append(query)
-        changes = (each for each in archive.changes if each.time >= query.since)
+        others = () if query.tables else archive.of_other_tables
+        changes = (
+            each
+            for each in heapq.merge(archive.changes, others, key=lambda each: each.time)
+            if each.time >= query.since
+        )
         return nullcontext(
             Listing(
                 changes=changes,
@@ -141,6 +148,44 @@ def test_burst_is_one_entry_whose_commands_begin_at_its_first_commit(archive, ch
     ]
     assert len(json.loads(changes("--json").out)["changes"]) == 5
     assert "may have begun earlier" in changes("--since", "2026-01-31 14:02:10").out
+
+
+@pytest.mark.parametrize(
+    ("own", "others", "expected"),
+    [
+        pytest.param(
+            [at(4, Kind.DROPPED_CONSTRAINT, "orders"), at(12, Kind.DROPPED, "orders")],
+            [at(0, Kind.DROPPED_CONSTRAINT, "lines"), at(8, Kind.DROPPED_INDEX, "lines")],
+            ["restore --table public.orders --before 0/1000", "copy ../before-1000 --before 0/1000"],
+            id="keys dropped first",
+        ),
+        pytest.param(
+            [at(0, Kind.DROPPED, "orders")],
+            [at(1, Kind.DELETED, "django_migrations", rows=1), at(99, Kind.DROPPED, "unrelated")],
+            [
+                "restore --table public.orders --before 0/1000",
+                "restore --undo 0/1000..0/1001 --table public.django_migrations",
+            ],
+            id="migration",
+        ),
+        pytest.param(
+            [at(0, Kind.TRUNCATED, "orders")],
+            [at(2, Kind.INSERTED, "django_content_type", rows=9)],
+            ["restore --undo 0/1000..0/1002"],
+            id="flush",
+        ),
+    ],
+)
+def test_list_of_one_table_has_the_commands_of_the_whole_burst(archive, changes, own, others, expected):
+    archive.changes, archive.of_other_tables = own, others
+    assert commands(changes("--table", "orders").out) == expected
+
+
+def test_choice_goes_to_before_a_burst_that_began_in_another_table(archive, choose):
+    first = at(0, Kind.DROPPED_CONSTRAINT, "lines")
+    archive.changes, archive.of_other_tables = [at(1, Kind.DROPPED, "orders")], [first]
+    assert "before the first, 0/1000" in choose(answer="1\n").err
+    assert archive.restores == [(first.commit, "shop", [("public", "orders")])]
 
 
 def test_choice_goes_to_the_first_commit_of_a_burst(archive, choose):

@@ -5,13 +5,26 @@ commit, so a burst is known only by its database and its short pauses.
 """
 
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import cached_property
 from itertools import islice
 
 from haop.backup.changes import frameworks
-from haop.backup.changes.model import MANY_ROWS, Change, Columns, Kind, TableName, Transaction, by_commit
+from haop.backup.changes.model import (
+    MANY_ROWS,
+    Change,
+    Columns,
+    Kind,
+    Listing,
+    Query,
+    TableName,
+    Transaction,
+    by_commit,
+)
+from haop.backup.commit import Commit
 
 DEFINITION_PAUSE = timedelta(seconds=5)
 _ROW_PAUSE = timedelta(seconds=2)
@@ -30,7 +43,8 @@ class Burst:
     def __init__(self, first: Transaction) -> None:
         self.first = self.last = first
         self.commits = 0
-        self.is_structural = self.has_bookkeeping = False
+        self.structural_commits: list[Commit] = []
+        self.has_bookkeeping = False
         self._changes: dict[object, Change] = {}
         self._names: dict[int | None, TableName | None] = {}
         self._works: set[_Work] = set()
@@ -38,12 +52,16 @@ class Burst:
         self.add(first)
 
     @property
+    def is_structural(self) -> bool:
+        return bool(self.structural_commits)
+
+    @property
     def changes(self) -> list[Change]:
         return [*self._changes.values()]
 
     def name_before(self, change: Change) -> TableName | None:
         """Return the name that a changed table had before the first commit; None if that was not recorded."""
-        return self._names[change.oid] if change.oid else change.table
+        return self._names.get(change.oid, change.table) if change.oid else change.table
 
     def existed_before(self, change: Change) -> bool:
         return change.created < self.first.commit.lsn.position
@@ -51,13 +69,17 @@ class Burst:
     def as_change(self) -> Change:
         """Return the drop, or else the first change, as if the first commit had made it."""
         change = next((each for each in self.changes if each.kind is Kind.DROPPED), self.first.changes[0])
-        change = change if self.existed_before(change) else self.first.changes[0]
+        return self.backdated(change if self.existed_before(change) else self.first.changes[0])
+
+    def backdated(self, change: Change) -> Change:
+        """Return one of the changes as if the first commit had made it."""
         return replace(change, commit=self.first.commit, time=self.first.time, table=self.name_before(change))
 
     def add(self, transaction: Transaction) -> None:
         self.last = transaction
         self.commits += 1
-        self.is_structural |= _is_structural(transaction)
+        if _is_structural(transaction):
+            self.structural_commits.append(transaction.commit)
         self.has_bookkeeping |= _is_bookkeeping(transaction)
         if (work := _work(transaction)) not in self._works and self.existed_before(_largest(transaction)):
             self._works.add(work)
@@ -94,24 +116,50 @@ class Routine:
     most_rows: int = 0
 
 
+class WholeBursts:
+    """The bursts of all tables, for a query of some: a command may have begun or ended in another table.
+
+    The WAL is read again, but only if a commit did more than write rows.
+    """
+
+    def __init__(self, find: Callable[[Query], AbstractContextManager[Listing]], query: Query) -> None:
+        self._find, self._query = find, replace(query, tables=())
+
+    def containing(self, transaction: Transaction) -> Burst | None:
+        """Return the burst of a commit that did more than write rows, if the list of all tables has that commit."""
+        return self._by_commit.get(transaction.commit) if _is_structural(transaction) else None
+
+    @cached_property
+    def _by_commit(self) -> dict[Commit, Burst]:
+        with self._find(self._query) as listing:
+            bursts = Entries(listing.changes, each_write=False)
+            return {commit: burst for burst in bursts for commit in burst.structural_commits}
+
+
 class Entries:
     """The bursts among some changes, the oldest first. After the iteration, `routines` has the commits left out.
 
-    With `each_write`, a commit that only wrote rows is always an entry of its own.
+    With `each_write`, a commit that only wrote rows is always an entry of its own. A commit that is part of one of the
+    `whole` bursts stands for that burst.
     """
 
-    def __init__(self, changes: Iterable[Change], *, each_write: bool) -> None:
-        self._transactions, self._each_write = by_commit(iter(changes)), each_write
+    def __init__(self, changes: Iterable[Change], *, each_write: bool, whole: WholeBursts | None = None) -> None:
+        self._transactions, self._each_write, self._whole = by_commit(iter(changes)), each_write, whole
         self.routines: dict[_Work, Routine] = {}
 
     def __iter__(self) -> Iterator[Burst]:
         waiting: deque[Burst] = deque()
         growing: list[Burst] = []
+        shown: set[Burst] = set()
         for transaction in self._transactions if self._each_write else self._without_routines():
             growing = [each for each in growing if transaction.time - each.last.time <= _FRAMEWORK_PAUSE]
             while waiting and waiting[0] not in growing:
                 yield waiting.popleft()
-            if self._each_write and not _is_structural(transaction):
+            if whole := self._whole and self._whole.containing(transaction):
+                if whole not in shown:
+                    shown.add(whole)
+                    waiting.append(whole)
+            elif self._each_write and not _is_structural(transaction):
                 waiting.append(Burst(transaction))
             elif burst := next((each for each in growing if each.is_continued_by(transaction)), None):
                 burst.add(transaction)

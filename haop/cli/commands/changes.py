@@ -53,6 +53,7 @@ def changes(
       haop backup changes --table public.orders --since 2h
       haop restore --table public.orders --before 0/7A3F120
     """
+    from haop.backup.changes.bursts import WholeBursts
     from haop.backup.changes.listing import find
     from haop.backup.tables.command import folder_option
     from haop.cli.output import changes as results
@@ -63,7 +64,8 @@ def changes(
         for name in listing.closed_databases:
             results.warn_of_closed(name, cluster.project.secrets().monitor_user)
         haop = shlex.join(["haop", *folder_option(cluster.project)])
-        show(results.listed(query, _with_names_checked(listing), cluster.project.spec.database, haop), as_json)
+        whole = WholeBursts(lambda wider: find(cluster, wider, Terminal()), query) if query.tables else None
+        show(results.listed(query, _with_names_checked(listing), cluster.project.spec.database, haop, whole), as_json)
 
 
 def _parse_query(since: str | None, until: str | None, database: str | None, tables: Sequence[str]) -> "Query":

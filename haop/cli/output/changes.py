@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from functools import lru_cache, partial
 from itertools import chain, islice
 
-from haop.backup.changes.bursts import DEFINITION_PAUSE, Burst, Entries, Routine
+from haop.backup.changes.bursts import DEFINITION_PAUSE, Burst, Entries, Routine, WholeBursts
 from haop.backup.changes.model import (
     FEW_ROWS,
     MANY_ROWS,
@@ -54,13 +54,16 @@ NUMBER_NOTE = (
 )
 
 
-def listed(query: Query, listing: Listing, default_database: str, haop: str) -> Result:
+def listed(
+    query: Query, listing: Listing, default_database: str, haop: str, whole: WholeBursts | None = None
+) -> Result:
     """Return the text and JSON of `haop backup changes`, with exit code 3 if some WAL could not be read.
 
-    `default_database` is that of `haop restore --table` without --database; `haop` begins a printed command.
+    `default_database` is that of `haop restore --table` without --database; `haop` begins a printed command. A query
+    for some tables needs the `whole` bursts.
     """
     is_complete = all(period.is_before_archive for period in listing.unread)
-    text = _Screen(query, listing, default_database, haop).parts()
+    text = _Screen(query, listing, default_database, haop).parts(whole)
     return Result(text, partial(_document, query, listing), 0 if is_complete else 3)
 
 
@@ -135,8 +138,8 @@ class _Screen:
         self._query, self._listing, self._default_database, self._haop = query, listing, default_database, haop
         self._has_numbers = self._lacks_commands = False
 
-    def parts(self) -> Iterator[Part]:
-        entries = Entries(self._listing.changes, each_write=bool(self._query.tables))
+    def parts(self, whole: WholeBursts | None) -> Iterator[Part]:
+        entries = Entries(self._listing.changes, each_write=bool(self._query.tables), whole=whole)
         lines, has_entries = self._lines(iter(entries)), False
         while batch := [*islice(lines, _BATCH)]:
             has_entries = True
