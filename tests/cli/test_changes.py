@@ -294,6 +294,12 @@ def test_queue_is_one_note_and_joins_no_mistake(archive, changes):
     assert changes(*listing.split()[2:]).out.count("deleted 20 rows") == 20
 
 
+def test_undo_of_a_burst_leaves_out_the_queue_between_its_commits(archive, changes):
+    archive.changes = [at(second, Kind.DELETED, "queue", rows=20) for second in range(21)]
+    archive.changes[9:12:2] = at(9, Kind.DELETED, "a", rows=5000), at(11, Kind.UPDATED, "b", rows=5000)
+    assert commands(changes().out)[0] == "restore --undo 0/1009..0/100B --table public.a --table public.b"
+
+
 def test_many_single_rows_share_one_command_without_a_commit(archive, changes):
     archive.changes = [*single_rows(11)]
     assert commands(changes("--table", "orders").out) == ["restore --undo COMMIT"]

@@ -45,6 +45,7 @@ class Burst:
         self.commits = 0
         self.structural_commits: list[Commit] = []
         self.has_bookkeeping = False
+        self.spans_routine = False  # a commit that the screen leaves out is between its commits
         self._changes: dict[object, Change] = {}
         self._names: dict[int | None, TableName | None] = {}
         self._works: set[_Work] = set()
@@ -162,24 +163,34 @@ class Entries:
             elif self._each_write and not _is_structural(transaction):
                 waiting.append(Burst(transaction))
             elif burst := next((each for each in growing if each.is_continued_by(transaction)), None):
+                burst.spans_routine |= self._has_routine_after(burst.last)
                 burst.add(transaction)
             else:
                 growing.append(Burst(transaction))
                 waiting.append(growing[-1])
         yield from waiting
 
+    def _has_routine_after(self, transaction: Transaction) -> bool:
+        database, lsn = transaction.changes[0].database_oid, transaction.commit.lsn
+        return any(each.last.database_oid == database and each.last.commit.lsn > lsn for each in self.routines.values())
+
     def _without_routines(self) -> Iterator[Transaction]:
         counts = Counter[_Work]()
         while batch := [*islice(self._transactions, _LOOKAHEAD)]:
-            counts.update(_work(each) for each in batch if _is_modest(each))
+            counts.update(_work(each) for each in batch if is_modest(each))
             for each in batch:
-                if not (_is_modest(each) and counts[_work(each)] >= _ROUTINE_COMMITS):
+                if not (is_modest(each) and counts[_work(each)] >= _ROUTINE_COMMITS):
                     yield each
                     continue
                 change = _largest(each)
                 routine = self.routines.setdefault(_work(each), Routine(change))
                 routine.last, routine.most_rows = change, max(routine.most_rows, change.rows or 0)
                 routine.commits += 1
+
+
+def is_modest(transaction: Transaction) -> bool:
+    """Return whether a commit could be one of a routine."""
+    return not _is_structural(transaction) and (_largest(transaction).rows or 0) < MANY_ROWS
 
 
 def _is_bookkeeping(transaction: Transaction) -> bool:
@@ -189,10 +200,6 @@ def _is_bookkeeping(transaction: Transaction) -> bool:
 def _is_structural(transaction: Transaction) -> bool:
     """Return whether a commit did more than an application's ordinary writes do."""
     return any(each.kind not in _WRITES for each in transaction.changes) or _is_bookkeeping(transaction)
-
-
-def _is_modest(transaction: Transaction) -> bool:
-    return not _is_structural(transaction) and (_largest(transaction).rows or 0) < MANY_ROWS
 
 
 def _largest(transaction: Transaction) -> Change:

@@ -89,7 +89,8 @@ class _Damage:
         """Yield the undo of the whole burst if that only changed rows, else of the tables that kept their columns."""
         burst = self._burst
         if all(each.kind.is_of_rows and each.oid and burst.existed_before(each) for each in burst.changes):
-            yield Way(Means.UNDO)
+            has_names = burst.first.database and all(map(burst.name_before, burst.changes))
+            yield Way(Means.UNDO, self._names(burst.changes) if burst.spans_routine and has_names else ())
             return
         tables = self._names(each for each in self._undoable if with_migrations or not _is_migration_record(each))
         if tables and burst.first.database:

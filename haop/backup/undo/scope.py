@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from haop.backup.changes.bursts import Burst, is_modest
 from haop.backup.changes.model import Change, Kind, TableName, Transaction
 from haop.backup.commit import CommitRange
 from haop.backup.identifiers import format_table_name
@@ -65,7 +66,8 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
     """Return the scope of an undo, from all commits of its range.
 
     The mistake is the first commit, the last one, and those that `haop backup changes` lists. Another commit is undone
-    in the mistake's tables; if it deleted rows there, in all of its tables, because a delete cascades.
+    in the mistake's tables; if it deleted rows there, in all of its tables, because a delete cascades. A listed commit
+    also counts as another one if it could be routine, or is no part of the first commit's burst.
 
     Raises:
         Refused: the commits changed no rows, or also the tables themselves.
@@ -105,6 +107,7 @@ def _read(
     first, last = request.commits.first.lsn, request.commits.last.lsn
     database, names = request.database, dict[int | None, str]()
     own, others = set[_Effect](), Counter[frozenset[_Effect]]()
+    burst: Burst | None = None
     for each in transactions:
         is_end = each.commit.lsn in {first, last}
         if is_end and any(change.kind is Kind.DROPPED_DATABASE for change in each.changes):
@@ -122,9 +125,14 @@ def _read(
         for change in changes:
             names.setdefault(change.oid, _name(change))
         effects = frozenset(_Effect(change.oid, change.kind) for change in changes)
+        is_continuing = False
         if is_end or each.is_listed:
             own |= effects
-        else:
+            if not burst:
+                burst = Burst(each)
+            elif is_continuing := burst.is_continued_by(each):
+                burst.add(each)
+        if not is_end and (not is_continuing or is_modest(each)):
             others[effects] += 1
     assert database  # the range has at least one commit
     return database, names, own, others

@@ -1,6 +1,6 @@
 """Which tables and commits an undo covers, and the options that it refuses."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -15,18 +15,22 @@ pytestmark = pytest.mark.quick
 NOW = datetime(2026, 1, 31, tzinfo=UTC)
 
 
-def scope(*commits, tables=(), database=None):
-    """Each commit is a text such as "deleted a, updated b". A leading "!" lists it, and "wiki:" names its database."""
+def scope(*commits, tables=(), database=None, rows=5000, pause=0):
+    """Each commit is a text such as "deleted a, updated b". A leading "!" lists it, and "wiki:" names its database.
+
+    The commits are so many seconds apart as `pause` says, and each change has so many `rows`.
+    """
     transactions = []
     for position, text in enumerate(commits, 1):
         where, _, effects = text.lstrip("!").rpartition(":")
         commit, name = Commit(Lsn(position)), where or "shop"
-        common = {"commit": commit, "timeline": 1, "time": NOW, "database": name, "database_oid": 1}
+        time = NOW + timedelta(seconds=pause * position)
+        common = {"commit": commit, "timeline": 1, "time": time, "database": name, "database_oid": 1, "rows": rows}
         changes = [
             Change(**common, kind=Kind(kind), table=("public", table), oid=ord(table), is_minor=text[0] != "!")
             for kind, table in map(str.split, effects.split(","))
         ]
-        transactions.append(Transaction(commit, NOW, name, changes))
+        transactions.append(Transaction(commit, time, name, changes))
     span = CommitRange(transactions[0].commit, transactions[-1].commit)
     request = Request(commits=span, tables=[("public", name) for name in tables], database=database)
     return choose(request, transactions, "shop")
@@ -46,6 +50,13 @@ def scope(*commits, tables=(), database=None):
 def test_tables_are_those_of_the_mistake_and_of_its_cascades(commits, tables, others):
     found = scope(*commits)
     assert (sorted(found.tables), found.other_commits) == ([*map(ord, tables)], others)
+
+
+@pytest.mark.parametrize(
+    ("options", "others"), [({"pause": 2}, 0), ({"pause": 60}, 2), ({"rows": 20}, 2), ({"rows": 20, "tables": "a"}, 0)]
+)
+def test_listed_commit_counts_if_it_may_be_routine_or_of_another_entry(options, others):
+    assert scope("!deleted a", "!deleted q", "!deleted q", "!deleted a", **options).other_commits == others
 
 
 def test_rows_with_one_key_differ_after_a_truncation_or_without_updates():
