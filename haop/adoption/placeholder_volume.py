@@ -4,6 +4,7 @@ A missing marker file shows the deletion. The marker is empty at first; in a lat
 noticed the deletion.
 """
 
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import PurePosixPath
@@ -14,6 +15,7 @@ from haop.cluster import Cluster
 from haop.docker.files import packed
 from haop.docker.volumes import exists
 from haop.endpoint.config import PrimaryEndpoint
+from haop.errors import HaopError
 from haop.system.clock import SYSTEM_CLOCK
 
 _ENDPOINT = PrimaryEndpoint.name
@@ -29,8 +31,9 @@ def mark(cluster: Cluster, record: AdoptionRecord) -> None:
     """Write a marker file into the service's empty stand-in volume, so that a later `down --volumes` is noticed."""
     assert record.override
     if path := _marker_path(cluster, record.override):
-        _write_marker(cluster, path, "")
-        replace(record, is_marked=True).save(cluster.project.root)
+        with suppress(HaopError):  # as in `deleted_at`; the next `haop up` tries again
+            _write_marker(cluster, path, "")
+            replace(record, is_marked=True).save(cluster.project.root)
 
 
 def deleted_at(cluster: Cluster, record: AdoptionRecord) -> datetime | None:
@@ -44,10 +47,13 @@ def deleted_at(cluster: Cluster, record: AdoptionRecord) -> datetime | None:
         return None
     if not (path := _marker_path(cluster, record.override)):
         return None if exists(containers.client, name(record.override)) else now
-    if (content := containers.files.read(_ENDPOINT, path)) is None:
-        _write_marker(cluster, path, now.isoformat())
-        return now
-    return datetime.fromisoformat(content.decode()) if content else None
+    # Only for a note. Docker 28 copies no file of a container that has a mount below the link /var/run.
+    with suppress(HaopError):
+        if (content := containers.files.read(_ENDPOINT, path)) is None:
+            _write_marker(cluster, path, now.isoformat())
+            return now
+        return datetime.fromisoformat(content.decode()) if content else None
+    return None
 
 
 def _marker_path(cluster: Cluster, override: Override) -> PurePosixPath | None:
