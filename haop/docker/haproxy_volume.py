@@ -1,5 +1,6 @@
 """Copies HAProxy into the volume of an application's endpoint. With its libraries and loader it runs in any image."""
 
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.docker import compose, helpers, temporary, volumes
@@ -39,7 +40,10 @@ def is_mounted_filled(containers: Containers, volume: str, service: str) -> bool
     if not (found and found["State"]["Running"]):
         return False
     paths = [PurePosixPath(each["Destination"], _VERSION) for each in found["Mounts"] if each.get("Name") == volume]
-    return any(containers.files.read(service, path) == _own_image().encode() for path in paths)
+    # `is_filled` then decides. Docker 28 copies no file of a container that has a mount below the link /var/run.
+    with suppress(HaopError):
+        return any(containers.files.read(service, path) == _own_image().encode() for path in paths)
+    return False
 
 
 def fill(containers: Containers, volume: str, endpoint_image: str) -> None:
