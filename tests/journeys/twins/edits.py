@@ -101,7 +101,7 @@ def add_env_file(twin: Twin) -> str:
 
 def _variable(twin: Twin, name: str) -> str:
     """Return a variable of the server's processes."""
-    copy = f"COPY variable FROM PROGRAM 'printenv {name}'"
+    copy = f"COPY variable FROM PROGRAM 'env | grep ^{name}='"
     return twin.run(f"""admin 'CREATE TEMPORARY TABLE variable (value text)' "{copy}" 'TABLE variable'""")
 
 
