@@ -49,7 +49,8 @@ def doubt(cluster: Cluster) -> MayLackCommits | None:
     why = adopted_volume.run(cluster, node, "doubt") or ("the cluster has backups, which may be newer" * has_backups)
     if not why:
         return None
-    from_backup = "to restore the backups instead, move its files away, then: haop up --from-backup; " * has_backups
+    restore = Hint("to restore the backups instead, move its files away, then: haop up --from-backup; ", "up")
+    from_backup = restore if has_backups else ""
     error = MayLackCommits(
         f"{spec.application.volumes[node]} has the only data on this machine, and they may lack commits: {why}",
         hint=Hint(
@@ -57,7 +58,7 @@ def doubt(cluster: Cluster) -> MayLackCommits | None:
             f"there: haop switchover --to {node}; haop down; then copy the volume again",
             "adopt",
             "switchover",
-            "up",
+            includes=[from_backup],
         ),
     )
     error.node = node
