@@ -16,12 +16,13 @@ HEAD = """\
 
 <!-- Written by docs/records.py. Do not edit: change the declarations, then run it again. -->
 
-This page lists the files that haop keeps in `.haop/` and in a cluster's [state directory](applied.md#where-it-is).
-Do not edit these files, and delete one only if a message of haop asks for that.
+haop keeps its files in `.haop/` and in a cluster's [state directory](applied.md#where-it-is). This page lists the
+files that stay until you delete them, that `.haop/` links to, or that are *secret*, which means that only their owner
+can read them. The other files are locks and working state, which [the source declares](architecture.md#stored-state).
 
-Only its owner can read a file that is marked *secret*. A *volatile* file is not flushed to the disk, so a power cut can
-lose its last change. A name that ends in `.new` is the temporary file of a write, or reserves disk space for the next
-write. `haop adopt --undo` leaves the empty file `CLUSTER_ID.undone` in place of the state directory."""
+Do not edit these files, and delete one only if a message of haop asks for that. A *volatile* file is not flushed to the
+disk, so a power cut can lose its last change. A name that ends in `.new` is the temporary file of a write, or reserves
+disk space for the next write."""
 SECTIONS = {
     Location.PROJECT: "## In `.haop/`\n\nThese files are lost with the project folder.",
     Location.RECORDS: (
@@ -51,14 +52,24 @@ def page() -> str:
     lines = [HEAD]
     for location, introduction in SECTIONS.items():
         lines += [f"\n{introduction}\n\n| path | content | marks | deleted by |\n|---|---|---|---|"]
-        lines += [row(entry) for entry in declarations.entries() if entry.location is location]
+        lines += [row(entry) for entry in listed() if entry.location is location]
     return "\n".join([*lines, ""])
+
+
+def listed() -> list[Entry]:
+    """Return the entries that concern an operator. A secret folder stands for the files in it."""
+    entries = [*declarations.entries()]
+    folders = [each for each in entries if each.secret and each.kind is Kind.FOLDER]
+    return [
+        entry
+        for entry in entries
+        if (entry.secret or entry.linked or entry.deleted is Deleted.BY_USER)
+        and not any(entry.name.startswith(f"{folder.name}/") for folder in folders)
+    ]
 
 
 def row(entry: Entry) -> str:
     marks = {
-        "lock": entry.kind is Kind.LOCK,
-        "socket": entry.kind is Kind.SOCKET,
         "secret": entry.secret,
         "volatile": not entry.durable,
         "not mirrored": not entry.mirrored,
