@@ -1,5 +1,6 @@
 """The text of the SQL file of an undo; `sql/undo.sql` is its frame. Pure."""
 
+import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -7,7 +8,7 @@ from haop.backup.identifiers import format_table_name
 from haop.backup.tables.move_back_file import dollar_quote, frame_fields, literal, local_settings
 from haop.backup.undo import conflicts, writes
 from haop.backup.undo.changes import Action, Changes
-from haop.backup.undo.reuse import Reuse
+from haop.backup.undo.reuse import Position, Reuse
 from haop.backup.undo.tables import Description
 from haop.postgres.connection import query
 
@@ -25,6 +26,7 @@ class Undo:
     reuse: Reuse
     files: str  # the result of `files_query`, for which `reuse` holds
     files_query: str
+    positions: Sequence[Position]  # the file refuses if a sequence is behind
     owner: str  # of the tables; all code runs as this role
     needs_superuser: bool  # as the login
     search_path: str  # as SQL; for the bodies of the functions that checks and indexes call
@@ -50,6 +52,7 @@ def render(undo: Undo, major: int) -> str:
         "checksum_query": literal(undo.description.checksum_query),
         "files": literal(undo.files),
         "files_query": literal(undo.files_query),
+        "positions": literal(json.dumps([each._asdict() for each in undo.positions])),
         "own_conflicts": _block(
             1, (_execute(text) for each in changes for text in conflicts.of_own_rows(each, restarted))
         ),

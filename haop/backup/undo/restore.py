@@ -230,11 +230,13 @@ def _plan_file(
 ) -> Undo:
     spec, chosen, owner = cluster.project.spec, plan.scope, changes[0].table.owner
     _require_trust(link, chosen, owner, {name for each in changes for _, name in conflicts.neighbours(each)})
-    watching = reuse.files_query(_with_parents(plan))
+    watched = _with_parents(plan) | {each.table.oid for each in changes}  # a partition can have a sequence of its own
+    watching, positions = reuse.files_query(watched), reuse.positions(link, watched, owner)
     ((files,),) = link.execute(watching.encode())
     ((steps,),) = link.execute(reuse.steps_query(_with_parents(plan)).encode())
     parents = {key.parent_root for each in changes for key in conflicts.keys_to_parents(each)}
-    marks = reuse.parse_marks(files, steps)
+    of_watched = reuse.parse_marks(files, steps)
+    marks = {oid: of_watched[oid] for oid in _with_parents(plan) & of_watched.keys()}
     ((may_create,),) = link.execute(_MAY_CREATE, [owner])
     declared = {(database.name, database.owner) for database in spec.all_databases}
     can_log_in = spec.deployment.manages_nodes and (chosen.database, owner) in declared
@@ -250,6 +252,7 @@ def _plan_file(
         reuse=reused,
         files=files,
         files_query=watching,
+        positions=positions,
         owner=owner,
         needs_superuser=not (can_log_in and may_create),
         search_path=search_path,

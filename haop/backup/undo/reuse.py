@@ -44,6 +44,15 @@ class Marks(NamedTuple):
         return bool({*self.files} - {*later.files})
 
 
+class Position(NamedTuple):
+    """Where a live sequence stands. Unlike a recovered position, it is exact."""
+
+    sequence: int
+    increment: int
+    last: int  # the number before its next one
+    is_called: bool  # it has issued a number since it was set
+
+
 @dataclass(frozen=True, slots=True)
 class Reuse:
     """The tables whose keys may mean other rows."""
@@ -63,8 +72,17 @@ def steps_query(tables: Collection[int]) -> str:
     return query("backup/undo/sequences").format(tables=", ".join(map(str, tables)), sequences=_sequences_query())
 
 
+def positions(link: BoundedConnection, tables: Collection[int], role: str) -> list[Position]:
+    """Return where the sequences of these tables stand, without those that the role may not read."""
+    statement, found = query("backup/undo/readable_sequences").format(sequences=_sequences_query()), []
+    for oid, name, increment in link.execute(statement.encode(), [[*tables], role]).fetchall():
+        ((value, is_called),) = link.execute(f"SELECT last_value, is_called FROM {name}".encode())
+        found.append(Position(oid, increment, value if is_called else value - increment, is_called))
+    return found
+
+
 def _sequences_query() -> str:
-    return query("backup/undo/table_sequences")
+    return f"SELECT DISTINCT relation, sequence FROM (\n{query('backup/table_sequences')}) AS by_column"
 
 
 def parse_marks(files: str | bytes, steps: str | bytes) -> dict[int, Marks]:

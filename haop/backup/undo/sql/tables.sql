@@ -63,11 +63,8 @@ WITH RECURSIVE members AS (
     ) AS found (parents)
     WHERE contype = 'f' AND (parents <> ARRAY[]::oid[] OR conrelid IN (SELECT oid FROM members))
         AND NOT EXISTS (SELECT FROM pg_constraint AS above WHERE above.oid = k.conparentid AND above.conrelid = k.conrelid)
-), sequences (relation, number, sequence) AS (
-    SELECT refobjid, refobjsubid, objid FROM pg_depend JOIN pg_sequence ON seqrelid = objid
-    WHERE (classid, refclassid) = ('pg_class'::regclass, 'pg_class'::regclass)
-    UNION SELECT adrelid, adnum, refobjid FROM pg_attrdef JOIN pg_depend ON (classid, objid) = (pg_attrdef.tableoid, oid)
-    JOIN pg_sequence ON (refclassid, refobjid) = ('pg_class'::regclass, seqrelid)
+), sequences AS (
+{sequences}
 )
 SELECT coalesce(jsonb_agg(jsonb_build_object(
     'oid', members.oid::bigint, 'root', root::bigint, 'shape', shape, 'sql_name', members.oid::regclass::text,

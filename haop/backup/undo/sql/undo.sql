@@ -21,6 +21,7 @@ DECLARE
     written oid[] := ARRAY[{written}];
     checksum text;
     files text;
+    set_back text;
     switch record;
     switch_on text[] := ARRAY[]::text[];
     statement text;
@@ -57,6 +58,14 @@ BEGIN
     IF files <> {files} THEN
         RAISE 'a table was truncated or rewritten since this file was written, or its sequence restarted, so nothing was changed'
             USING HINT = 'Repeat haop restore --undo.';
+    END IF;
+    -- setval gives a sequence no new file. After setval(..., false) the position reads as NULL, which may hide a step back.
+    SELECT string_agg(sequence::regclass::text, ', ') INTO set_back
+    FROM json_to_recordset({positions}) AS former (sequence oid, increment numeric, last numeric, is_called boolean)
+    WHERE coalesce((pg_sequence_last_value(sequence) - last) * increment < 0, is_called);
+    IF set_back IS NOT NULL THEN
+        RAISE '% was set back since this file was written, or set anew, so nothing was changed', set_back USING HINT =
+            'If new rows have got the ids of deleted ones, give them other ids. Then repeat haop restore --undo.';
     END IF;
 
     -- A foreign key's action fires the statement triggers of the referring table, even if it finds no row there.
