@@ -13,7 +13,7 @@ from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import missing_files
 from haop.model.hint import Hint
-from haop.model.service import Service, State
+from haop.model.service import Service, ServiceState, State
 from haop.model.settings import Restarts
 from haop.operations import declared, placement, post_restore, render, sizing, status
 from haop.operations.apply import apply, record_applied
@@ -84,8 +84,9 @@ class _Up:
     def run(self) -> status.Assessment:
         """Run all steps, and return the cluster's status."""
         self._confirm_moves_and_removals()
-        new_nodes = self._check_nodes()
-        self._kill_intruders()
+        states = self._check_nodes()
+        new_nodes = [name for name, found in states.items() if found.state is State.ABSENT]
+        self._kill_intruders(states)
         self._resume_restore()
         services = self._check_services()
         self._change_hosts()
@@ -113,19 +114,19 @@ class _Up:
             keep = Hint("; to keep these nodes: haop up without --prune", "up") if removals else ""
             raise Refused("not confirmed", hint=Hint(f"to confirm: --yes{keep}", includes=[keep]))
 
-    def _check_nodes(self) -> list[str]:
-        """Refuse if files of a node are missing. Return the nodes that do not exist yet."""
+    def _check_nodes(self) -> dict[str, ServiceState]:
+        """Refuse if files of a node are missing. Return the state of each node."""
         states = {node.name: self._cluster.runtime.state(node.name) for node in self._cluster.project.spec.nodes}
         if problem := missing_files(states):
             raise Refused(problem[0], hint=problem[1])
-        return [name for name, found in states.items() if found.state is State.ABSENT]
+        return states
 
-    def _kill_intruders(self) -> None:
+    def _kill_intruders(self, states: Mapping[str, ServiceState]) -> None:
         """Kill servers that run on the data of fenced nodes: they may use a node's port."""
-        runtime, nodes = self._cluster.runtime, [node.name for node in self._cluster.project.spec.nodes]
-        if runtime.data and any(runtime.state(name).intruder for name in nodes):
+        runtime = self._cluster.runtime
+        if runtime.data and any(found.intruder for found in states.values()):
             with audited(self._cluster.project, "kill intruder") as outcome:
-                killed = {name: runtime.data.enforce(name) for name in nodes}
+                killed = {name: runtime.data.enforce(name) for name in states}
                 outcome.detail = "; ".join(
                     f"killed {server}, which was running on the data of {name} (fenced)"
                     for name, server in killed.items()

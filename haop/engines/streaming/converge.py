@@ -350,9 +350,10 @@ def _survey(members: Members) -> Plan:
     """
     nodes = [node.name for node in members.spec.nodes]
     states = {name: members.runtime.state(name) for name in nodes}
-    primaries = frozenset(name for name in nodes if members.role_on_disk(name) is Role.PRIMARY)
+    roles = {name: None if states[name].state is State.ABSENT else members.role_of_data(name) for name in nodes}
+    primaries = frozenset(name for name in nodes if roles[name] is Role.PRIMARY)
     try:
-        plan = plan_up(states, primaries, frozenset(name for name in nodes if members.role_on_disk(name) is None))
+        plan = plan_up(states, primaries, frozenset(name for name in nodes if roles[name] is None))
         if plan.primary:
             recovery.require_last_if_primary(members, plan.primary)
     except NoPrimary as error:

@@ -34,13 +34,6 @@ class ContainerFence:
         self._nodes = nodes
         self._writing = threading.RLock()  # `fence` and `fence_dead` may run at the same time
 
-    def blocks_primary(self, name: str) -> bool:
-        """Return whether the node's marker prevents it from being the primary."""
-        return self._has_marker(name) and fence_marker.blocks_primary(self.read_marker(name))
-
-    def _has_marker(self, name: str) -> bool:
-        return self._containers.files.size(name, self._marker) is not None
-
     def read_marker(self, name: str) -> str:
         """Return the text of a node's fence marker; "" if there is none."""
         size = self._containers.files.size(name, self._marker)
@@ -86,16 +79,16 @@ class ContainerFence:
     def _peers(self, name: str) -> Sequence[str]:
         return [node for node in self._nodes if node != name]
 
-    def intruder(self, name: str) -> str | None:
-        """Return the container that runs PostgreSQL on a fenced node's data; None if there is none, or no fence."""
-        return self._describe_servers(name) if self._is_sealed(name) else None
+    def intruder(self, name: str, marker: str) -> str | None:
+        """Return the container that runs PostgreSQL on a node's data although its marker forbids that; else None."""
+        return self._describe_servers(name) if self._is_sealed(name, marker) else None
 
     def _describe_servers(self, name: str) -> str | None:
         found = self._containers.servers(name)
         return f"container {' and '.join(found)}" if found else None
 
-    def _is_sealed(self, name: str) -> bool:
-        return fence_marker.requires_seal(self.read_marker(name), lambda: self._is_running(name))
+    def _is_sealed(self, name: str, marker: str) -> bool:
+        return fence_marker.requires_seal(marker, lambda: self._is_running(name))
 
     def _is_running(self, name: str) -> bool:
         found = self._containers.inspect(name)
@@ -106,7 +99,7 @@ class ContainerFence:
 
         Returns the description of the killed server, or None.
         """
-        if not self._is_sealed(name):
+        if not self._is_sealed(name, self.read_marker(name)):
             return None
         if self._is_dead(name):
             self._seal(name)

@@ -424,7 +424,8 @@ class ComposeRuntime(Runtime):
         """
         if is_node(self._spec, name) and self.stack.fence.has_just_exited(name):
             with suppress(HaopError):  # its container may have been removed since; Docker is asked below
-                return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED))
+                marker = self.stack.fence.read_marker(name)
+                return self._stopped_state(name, ServiceState(State.STOPPED, remark=ENDED), marker)
         found = self.stack.containers.inspect(name)
         if found is None and is_node(self._spec, name):
             with tolerated(f"the container of {name} was not created again"):  # `haop up` can pull its image
@@ -436,7 +437,7 @@ class ComposeRuntime(Runtime):
         state, image = found["State"], self._image(found)
         origin, lost = _origin(found)
         marker = self.stack.fence.read_marker(name) if is_node(self._spec, name) else ""
-        intruder = self.stack.fence.intruder(name) if marker else None
+        intruder = self.stack.fence.intruder(name, marker) if marker else None
         # Also while its script runs and searches for a primary.
         fenced = bool(marker) and fence_marker.blocks_primary(marker)
         if state["Paused"]:
@@ -456,17 +457,16 @@ class ComposeRuntime(Runtime):
                 put_back=marker == fence_marker.PUT_BACK,
             )
         stopped = container_logs.stopped_state(state, image)
-        return self._stopped_state(name, replace(stopped, intruder=intruder)) if is_node(self._spec, name) else stopped
+        if not is_node(self._spec, name):
+            return stopped
+        return self._stopped_state(name, replace(stopped, intruder=intruder), marker)
 
-    def _stopped_state(self, name: str, known: ServiceState) -> ServiceState:
-        """Return the state of a node that is not running, completed from its volume."""
-        data = self._has_data(name)
-        fenced = self.stack.fence.blocks_primary(name)
-        marker = self.stack.fence.read_marker(name) if fenced else ""
+    def _stopped_state(self, name: str, known: ServiceState, marker: str) -> ServiceState:
+        """Return the state of a node that is not running, completed from its volume and its fence marker."""
         return replace(
             known,
-            state=State.STOPPED if data else State.ABSENT,
-            fenced=fenced,
+            state=State.STOPPED if self._has_data(name) else State.ABSENT,
+            fenced=bool(marker) and fence_marker.blocks_primary(marker),
             needs_rebuild=fence_marker.needs_rebuild(marker),
             put_back=marker == fence_marker.PUT_BACK,
         )
