@@ -32,7 +32,8 @@ _FIRST_ROWS = count(0, 1_000_000)
 _WITH_NAME_SERVER = (
     "sh",
     "-ec",
-    """echo nameserver 127.0.0.1 >/run/resolv.conf; mount --bind /run/resolv.conf /etc/resolv.conf
+    f"""ip address add {name_server.ADDRESS}/32 dev lo
+    echo nameserver {name_server.ADDRESS} >/run/resolv.conf; mount --bind /run/resolv.conf /etc/resolv.conf
     "$0" -I "$1" & shift; exec "$@" """,
     sys.executable,
     name_server.__file__,

@@ -8,13 +8,15 @@ import socket
 from pathlib import Path
 
 NAME = "name-server"  # of its process
+# Not on 127.0.0.1: for a container with `dns_opt`, Docker 20.10 would ask the container's own loopback.
+ADDRESS = "192.0.2.53"
 _NO_SUCH_NAME = b"\x81\x83"  # the flags of a DNS answer
 
 
 def main() -> None:
     Path("/proc/self/comm").write_text(NAME)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
-        server.bind(("127.0.0.1", 53))
+        server.bind((ADDRESS, 53))
         while True:
             question, client = server.recvfrom(4096)
             server.sendto(question[:2] + _NO_SUCH_NAME + question[4:], client)
