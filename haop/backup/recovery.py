@@ -92,6 +92,20 @@ class Recovery:
         raise other_machine.with_hint(refusals[0], target, pairing.PAIRING.read_if_intact(cluster.project.records))
 
     @classmethod
+    def plan_temporary(cls, cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Self:
+        """Plan as `plan_for_running` does, for data that are only read and then deleted.
+
+        If the archive already has the commit of `--before`, this does not wait for the primary's later WAL. Data that
+        stay need that wait: their new timeline must be higher than every other.
+        """
+        if target.before and len(services := BackupService.all_of(cluster)) == 1:
+            with progress.step("look for the commit"), suppress(Refused):  # the usual plan says why
+                recovery = cls(services[0], services[0].read(nowait=True), target, accept_loss=accept_loss)
+                if not (recovery.choice.open_ended or recovery.remarks):
+                    return recovery
+        return cls.plan_for_running(cluster, target, progress, accept_loss=accept_loss)
+
+    @classmethod
     def _plan_with_service(
         cls, service: BackupService, target: Target, progress: Progress, *, accept_loss: bool
     ) -> Self:

@@ -31,6 +31,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
     shift 5
     purpose=$1 stays='' checksums=''
+    bypass_wrapper
     mkdir -p "${folder%/*}"
     private=$(mktemp -d /tmp/haop.XXXXXX)
     server='' watcher=''
@@ -70,6 +71,12 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
         primary | separate | standby) finish "${2:-}" ;;
         *) if [ "$gentle" ]; then shrink_copy; fi ;;
     esac
+}
+
+# Debian starts each client through a wrapper in Perl, which takes longer than most of a restore's statements.
+bypass_wrapper() {  # sets bin
+    program=$(command -v "${bin}postgres") || return 0
+    case $program in /usr/lib/postgresql/*/bin/postgres) bin=${program%postgres} ;; esac
 }
 
 space_for() {  # ID: the KiB that its restore needs. Without hard links, the backups of a chain need space in addition to the result

@@ -10,6 +10,7 @@ from haop.backup.choice import Target
 from haop.backup.commit import Commit
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.project import applied
 from haop.system.waiting import wait_until
@@ -75,6 +76,25 @@ def test_commits_on_both_sides_of_a_backup(shared):
     recovery = Recovery.plan_for_running(shared, Target(before=last), Quiet())
     assert (recovery.choice.backup.id, recovery.remarks, rows_of(recovery)) == (backup, [], expected | {20})
     assert restored_rows(shared, Target(before=earlier)) == expected
+
+
+def test_temporary_recovery_waits_for_the_archive_only_if_that_lacks_the_commit(shared, monkeypatch):
+    expected, commit = rows(shared), insert(shared, 22)
+    await_archived(shared)
+    waits, read = [], BackupService.read
+
+    def spy(service, *, nowait=False):
+        waits.append(not nowait)
+        return read(service, nowait=nowait)
+
+    monkeypatch.setattr(BackupService, "read", spy)
+    recovery = Recovery.plan_temporary(shared, Target(before=commit), Quiet())
+    assert (waits, rows_of(recovery)) == ([False], expected)
+
+    unwritten = Commit(Lsn(commit.lsn.position + 2**20), commit.timeline)
+    with pytest.raises(Refused, match=f"WAL at {unwritten.lsn}"):
+        Recovery.plan_temporary(shared, Target(before=unwritten), Quiet())
+    assert waits == [False, False, True]
 
 
 def test_position_without_a_commit_is_refused(shared, haop):

@@ -309,7 +309,7 @@ def _restore_tables(
     from haop.cli.output import restore as results
 
     tables.destination(cluster, selection)
-    recovery = Recovery.plan_for_running(cluster, target, Terminal(), accept_loss=accept_loss)
+    recovery = Recovery.plan_temporary(cluster, target, Terminal(), accept_loss=accept_loss)
     shown = _warn(recovery.remarks)
     if dry_run:
         show(results.tables_plan(cluster.project.spec, selection, recovery))
