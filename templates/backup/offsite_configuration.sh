@@ -21,7 +21,7 @@ next_configuration_number() {  # the name of the newest, if any; with leading ze
 }
 
 configuration() {  # a line, and how many of its newest versions to skip: prints that configuration, if there is one
-    find_objects
+    take_listing "$kept_listing.configuration" || find_objects
     objects_of_line "$1" | grep -E '^(lines/[^/]*/)?configuration/[0-9]{6}-' | sort -r | sed -n "$((${2:-0} + 1))p" |
         download "$state/configuration"
     find "$state/configuration" -type f -exec cat {} +

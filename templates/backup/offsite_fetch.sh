@@ -64,12 +64,16 @@ find_objects() {
 keep_listing() {
     if [ "${store_time:-}" ] || [ ! -d "${kept_listing%/*}" ]; then return; fi
     echo "$listed_at ${RCLONE_CONFIG_STORE_VERSIONS:--} $HAOP_STORE" >"$state/about"
-    { tar -cf "$kept_listing.$$" -C "$state" about decrypted objects pieces && mv "$kept_listing.$$" "$kept_listing"; } 2>/dev/null || true
+    {
+        tar -cf "$kept_listing.$$" -C "$state" about decrypted objects pieces &&
+            ln -f "$kept_listing.$$" "$kept_listing.configuration" && mv "$kept_listing.$$" "$kept_listing"
+    } 2>/dev/null || true
 }
 
-take_listing() {  # in place of find_objects, once; fails unless `list` has listed this store in the last ten seconds
-    if [ "${store_time:-}" ] || ! tar -xf "$kept_listing" -C "$state" 2>/dev/null; then return 1; fi
-    rm -f "$kept_listing"
+# In place of find_objects, once for each file. Fails unless `list` has listed this store in the last ten seconds.
+take_listing() {  # a file of keep_listing
+    if [ "${store_time:-}" ] || ! tar -xf "$1" -C "$state" 2>/dev/null; then return 1; fi
+    rm -f "$1"
     read -r listed_at versions listed_store <"$state/about"
     age=$(($(date +%s) - listed_at))
     if [ "$listed_store" != "$HAOP_STORE" ] || [ "$age" -lt 0 ] || [ "$age" -gt 10 ]; then return 1; fi
@@ -85,13 +89,18 @@ list_without_later_objects() {
 }
 
 list_everything() {  # the journals first: a cluster that still runs uploads a segment before the pieces of the next one
-    list_lines >"$state/lines" || return 1
+    list_lines >"$state/lines" &
+    list_journal original || { wait "$!"; return 1; }
+    wait "$!" || return 1
     while read -r name; do
-        use_line "$name"
-        list_newest_batch "$here" >"$state/journal" || return 1
-        sed "s|^|${here#closed:}journal/|" "$state/journal"
+        if [ "$name" != original ]; then list_journal "$name" || return 1; fi
     done <"$state/lines"
     list_objects --recursive --exclude 'journal/**' closed:
+}
+
+list_journal() {  # a line's name
+    use_line "$1"
+    list_newest_batch "$here" >"$state/journal" && sed "s|^|${here#closed:}journal/|" "$state/journal"
 }
 
 choose_objects() {
@@ -213,7 +222,7 @@ fetch() {  # line, the name of a segment, IDs
     # Before format 10, a cluster that still runs may have replaced a partial segment by the whole one meanwhile.
     for attempt in kept first second; do
         is_kept='' vanished=''
-        if [ "$attempt" != kept ]; then find_objects; elif take_listing; then is_kept=yes; else continue; fi
+        if [ "$attempt" != kept ]; then find_objects; elif take_listing "$kept_listing"; then is_kept=yes; else continue; fi
         { missing_objects first " $* "; grep "^${prefix}system_identifier " "$state/objects" || true; } >"$state/missing"
         fetch_missing identifier
         if [ -z "$vanished" ] && grep -q "^${prefix}journal/" "$state/decrypted"; then break; fi
