@@ -42,7 +42,7 @@ watch_node() {  # the file of a node, its name
     cd "$HAOP_STATE"
     attempts=0 failures=0 problem='' started=$(date +%s)
     # Opening the pipe waits until follow.lua wants reports.
-    while script_is_running && exec <"$1.pipe"; do
+    while script_is_running && [ -p "$1.pipe" ] && exec <"$1.pipe"; do
         place=$(awk -v name="$2" '$1 == name { print $2, $3 }' "$HAOP_SECRETS/nodes")
         begun=$(date +%s) attempts=$((attempts + 1)) why='' is_closed=
         if [ "$place" ] && why=$(report_roles "$@" "${place% *}" "${place#* }" 2>&1); then is_closed=yes; fi
