@@ -230,7 +230,7 @@ def _plan_file(
 ) -> Undo:
     spec, chosen, owner = cluster.project.spec, plan.scope, changes[0].table.owner
     _require_trust(link, chosen, owner, {name for each in changes for _, name in conflicts.neighbours(each)})
-    watched = _with_parents(plan) | {each.table.oid for each in changes}  # a partition can have a sequence of its own
+    watched = _with_parents(plan) | {each.table.oid for each in changes}  # an inheritance child has its own files
     watching, positions = reuse.files_query(watched), reuse.positions(link, watched, owner)
     ((files,),) = link.execute(watching.encode())
     ((steps,),) = link.execute(reuse.steps_query(_with_parents(plan)).encode())

@@ -82,7 +82,9 @@ def positions(link: BoundedConnection, tables: Collection[int], role: str) -> li
 
 
 def _sequences_query() -> str:
-    return f"SELECT DISTINCT relation, sequence FROM (\n{query('backup/table_sequences')}) AS by_column"
+    """Return the query for each table's sequences. A partition's own sequence also counts for the whole table."""
+    return f"""SELECT DISTINCT whole AS relation, sequence FROM (\n{query("backup/undo/table_sequences")}) AS by_column,
+        unnest(ARRAY[relation, pg_partition_root(relation)::oid]) AS whole"""
 
 
 def parse_marks(files: str | bytes, steps: str | bytes) -> dict[int, Marks]:

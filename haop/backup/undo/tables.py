@@ -153,7 +153,7 @@ def members_query(roots: Collection[int]) -> str:
 
 def describe(link: BoundedConnection, roots: Collection[int]) -> Description:
     """Describe the tables that have the rows of these tables; a table that was dropped has none."""
-    sequences = query("backup/table_sequences")
+    sequences = query("backup/undo/table_sequences")
     statement = query("backup/undo/tables").format(members=members_query(roots), sequences=sequences)
     link.execute("SET jit = off")
     ((text,),) = link.execute(statement.encode())

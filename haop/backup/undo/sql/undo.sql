@@ -64,8 +64,9 @@ BEGIN
     FROM json_to_recordset({positions}) AS former (sequence oid, increment numeric, last numeric, is_called boolean)
     WHERE coalesce((pg_sequence_last_value(sequence) - last) * increment < 0, is_called);
     IF set_back IS NOT NULL THEN
-        RAISE '% was set back since this file was written, or set anew, so nothing was changed', set_back USING HINT =
-            'If new rows have got the ids of deleted ones, give them other ids. Then repeat haop restore --undo.';
+        RAISE 'a sequence may have been set back since this file was written, so nothing was changed: %', set_back USING HINT =
+            'If new rows have got the ids of deleted ones, first give them other ids: a new undo may take them for the old rows. '
+            'Then repeat haop restore --undo.';
     END IF;
 
     -- A foreign key's action fires the statement triggers of the referring table, even if it finds no row there.
