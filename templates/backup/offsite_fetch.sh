@@ -66,7 +66,7 @@ keep_listing() {
     echo "$listed_at ${RCLONE_CONFIG_STORE_VERSIONS:--} $HAOP_STORE" >"$state/about"
     {
         tar -cf "$kept_listing.$$" -C "$state" about decrypted objects pieces &&
-            ln -f "$kept_listing.$$" "$kept_listing.configuration" && mv "$kept_listing.$$" "$kept_listing"
+            mv "$kept_listing.$$" "$kept_listing" && ln -f "$kept_listing" "$kept_listing.configuration"
     } 2>/dev/null || true
 }
 

@@ -176,7 +176,7 @@ health() {
     disk_space "$repository" | sed 's/^/free /'
 }
 
-state() {  # with "alone": of a repository whose cluster is not this one, or is gone
+state() {  # with "alone": without a question to the primary, as for another cluster's repository
     if [ -z "${1:-}" ]; then
         is_current || true
     elif [ -d "$wal" ] && type flock >/dev/null 2>&1 && ! flock -ns "$wal" true; then
