@@ -68,8 +68,7 @@ def up_from_backup(
     """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster.
 
     `fit` adapts a configuration that haop has written to the restored data. The user's own is only compared with the
-    store's. `start_application` is called once the database takes writes, and sees to the sequences; without it the
-    operator is told of both.
+    store's. `start_application` is called once the database takes writes; without it the operator is told so.
     """
     for feature in features(cluster.deployment):
         feature.before_up_from_backup(cluster, operator)
@@ -81,8 +80,8 @@ def up_from_backup(
         with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
             outdated_files.warn(cluster.project, origin.configuration(), operator)
     report(recovery)
-    if recovery.has_sequences and not start_application:
-        operator.warn(sequences.LOST, sequences.SKIP_AHEAD)
+    if recovery.has_sequences:
+        operator.warn(f"the lost data's sequences cannot be read: {sequences.REISSUED}", sequences.SKIP_AHEAD)
     if archive_with_files(cluster.project.spec.sidecars) and not request.is_for_store:
         hint = Hint(
             "if they are lost too, get each folder or volume back before you start the application, with a time "

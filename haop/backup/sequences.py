@@ -19,15 +19,13 @@ from haop.project import rendering
 from haop.system.progress import Progress
 
 REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"
-LOST = f"the lost data's sequences cannot be read: {REISSUED}"
-SKIPPED = 100_000
 # last_value is NULL until a new or restarted sequence is used. A short sequence keeps half of its remaining numbers.
 _ADVANCE = (
-    f"SELECT setval(name, at + least({SKIPPED}, div(max_value::numeric - at, 2))::bigint) "  # noqa: S608 - a constant
+    "SELECT setval(name, at + least(100000, div(max_value::numeric - at, 2))::bigint) "
     "FROM (SELECT name, max_value, coalesce(last_value, nextval(name)) AS at "
     "FROM pg_sequences, format('%I.%I', schemaname, sequencename) AS name WHERE increment_by > 0 AND NOT cycle) AS s"
 )
-SKIP_AHEAD = f'before the application writes, skip ahead in each database: haop psql --superuser -c "{_ADVANCE}"'
+SKIP_AHEAD = f'skip ahead in each database, best before the application writes: haop psql --superuser -c "{_ADVANCE}"'
 
 _NOT_KEPT = "cannot keep the sequences, so nothing was changed"
 _NOT_KEPT_HINT = "remove the cause and repeat the command, or repeat it with --no-keep-sequences"
@@ -80,17 +78,6 @@ def kept(cluster: Cluster, node: str, progress: Progress) -> Iterator[list[str]]
         except HaopError as error:
             raise HaopError(f"{_NOT_KEPT}: {error.message}", hint=_NOT_KEPT_HINT) from error
         yield _warnings(lines)
-
-
-def skip_ahead(cluster: Cluster, progress: Progress) -> None:
-    """Advance the sequences of every database past the numbers that lost data may have used. Safe to repeat."""
-    endpoint = _primary(cluster)
-    statement = query("backup/skip_sequences").format(distance=SKIPPED, sequences=query("backup/table_sequences"))
-    if databases := _databases(cluster, endpoint):
-        with progress.step("skip the sequences ahead"):
-            for name in databases:
-                with _session(cluster, endpoint, name) as link:
-                    link.execute(statement.encode())
 
 
 def _primary(cluster: Cluster) -> Endpoint:

@@ -9,7 +9,6 @@ from pathlib import Path
 from haop.application import override_file, start_command
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
-from haop.backup import sequences
 from haop.backup.request import WRITABLE
 from haop.cluster import Cluster
 from haop.errors import Degraded, HaopError
@@ -48,15 +47,11 @@ def prepare(files: FileRestore, planned: Plan, start: Path, options: Options, op
 
 
 class ApplicationStart:
-    """Starts the restored application, if `starts` says so and it fits the restored database and files.
-
-    Whoever starts it skips the sequences ahead first: haop does so itself, or gives the operator the command.
-    """
+    """Starts the restored application, if `starts` says so and it fits the restored database and files."""
 
     def __init__(self, files: FileRestore, operator: Operator, *, starts: bool) -> None:
         self._files, self._operator, self._starts = files, operator, starts
         self._is_started = False  # a second start would repeat its jobs, such as a migration
-        self._are_sequences_due = True
 
     def early(self, begun: StoreRestore, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
@@ -64,23 +59,9 @@ class ApplicationStart:
             return
         if self._starts:
             with suppress(HaopError):  # `finish` tries it again, and reports the error
-                self._skip_sequences(cluster)
                 self._start(application)
         else:
-            self._warn_of_sequences(cluster)
             self._operator.remark(WRITABLE)
-
-    def _skip_sequences(self, cluster: Cluster) -> None:
-        if self._are_sequences_due:
-            sequences.skip_ahead(cluster, self._operator)
-            self._are_sequences_due = False
-
-    def _warn_of_sequences(self, cluster: Cluster) -> None:
-        if self._are_sequences_due:
-            found = sequences.survey(cluster, is_required=False)
-            if found.databases or found.problem:
-                self._operator.warn(sequences.LOST, sequences.SKIP_AHEAD)
-            self._are_sequences_due = False
 
     def _start(self, application: Application) -> None:
         if not self._is_started:
@@ -91,7 +72,7 @@ class ApplicationStart:
         """Start the application if that is still due, observe it, and return the last line for the operator.
 
         Raises:
-            Degraded: the application would not be that of the target, or could issue ids again, so it is not started.
+            Degraded: the application would not be that of the target, so it is not started.
             HaopError: it does not run.
         """
         files, operator = self._files, self._operator
@@ -100,10 +81,7 @@ class ApplicationStart:
             operator.caution(remark)
         for doubt in doubts:
             operator.warn(one_line(doubt))
-        application = Application.of(cluster.project)
-        if doubts or not (application and self._starts):
-            self._warn_of_sequences(cluster)
-        if not application:
+        if not (application := Application.of(cluster.project)):
             operator.remark(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
             hint = f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
             raise Degraded(f"{done}, but the store does not say how the application connects", hint=hint)
@@ -114,12 +92,6 @@ class ApplicationStart:
             raise Degraded(message, hint=f"see to the warnings above; then: {command}")
         if not self._starts:
             return f"the application is ready. Once it runs, it may send real mail; to start it: {command}"
-        try:
-            self._skip_sequences(cluster)
-        except HaopError as error:
-            self._warn_of_sequences(cluster)
-            message = f"{done}, but the sequences did not skip ahead, so the application was not started"
-            raise Degraded(f"{message}: {error.message}", hint=f"see to the warning above; then: {command}") from error
         try:
             self._start(application)
             stopped = version.require_running(application.project, files.stored.manifest, operator)

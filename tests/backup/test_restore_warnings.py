@@ -4,7 +4,6 @@ import re
 import shlex
 import sys
 
-from haop.backup import sequences
 from tests import support, terminal
 from tests.backup.support import archived, await_archived, cleaned_up, take_backup
 
@@ -45,10 +44,3 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         assert haop(*where, *shlex.split(re.search("haop (psql .*)", done.err)[1])).code == 0
         for name, number in AFTER_THE_SKIP.items():
             assert support.sql(shop, "db1", f"SELECT nextval('public.{name}')", database="shop") == [(number,)]
-
-        narrow = "CREATE SEQUENCE public.wide; CREATE TABLE public.narrow (id smallint DEFAULT nextval('public.wide'))"
-        support.sql(shop, "db1", f"{SEQUENCES}; {narrow}; SELECT nextval('public.numbers')", database="postgres")
-        sequences.skip_ahead(shop, support.Quiet())
-        for name, number in {**AFTER_THE_SKIP, "wide": 16385}.items():
-            assert support.sql(shop, "db1", f"SELECT nextval('public.{name}')", database="postgres") == [(number,)]
-        assert support.sql(shop, "db1", "SELECT nextval('public.numbers')", database="shop") == [(200003,)]

@@ -9,7 +9,6 @@ import typer
 
 from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
-from haop.backup.sequences import SKIPPED
 from haop.cli.commands import store_options
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
@@ -27,11 +26,11 @@ from haop.unreplicated import unlogged
 
 _REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
 _START = {
-    True: f"skip the sequences ahead by {SKIPPED:,}, and start the application",
+    True: "start the application; it may reuse the ids of lost rows",
     False: "ask before starting the application; with --yes it stays stopped",
 }
 _ASK_PRODUCTION = "Does this machine replace production? For a rehearsal, answer no."
-_ASK_START = "Start the application at the end? Ids skip ahead; it may send real mail, and run its jobs."
+_ASK_START = "Start the application at the end? It may send real mail, run its jobs, and reuse the ids of lost rows."
 
 
 def from_store(
