@@ -1,6 +1,6 @@
 """The golden files list public names, one a line. This program adds names and never removes one.
 
-python -m tests.releases.golden                   the names that need no server
+python -m tests.releases.golden                   the names and JSON keys that need no server
 python -m tests.releases.golden --json local      the keys of JSON documents, from a real cluster on that runtime
 python -m tests.releases.golden --commit COMMIT   of a released commit, not of this checkout
 """
@@ -38,6 +38,10 @@ def main() -> None:
     with released(options.commit) if options.commit else nullcontext(CURRENT) as version:
         runtime = options.json
         found = {f"json-{runtime}": json_keys(version, runtime)} if runtime else version.script("names.py", cwd=FOLDER)
+    if not (runtime or options.commit):
+        from tests.releases import documents  # it imports test modules, which may import this one
+
+        found["json-documents"] = documents.json_keys()
     for kind, names in found.items():
         for name in sorted(add(kind, names)):
             print(f"{kind}: {name}")

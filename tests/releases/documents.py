@@ -1,0 +1,238 @@
+"""The JSON documents, and the optional keys, that the tour does not print. They need no server.
+
+A value whose fields become keys, as by `asdict`, must be of the real class. A mock may stand for any other.
+"""
+
+import io
+import json
+from collections.abc import Iterator
+from contextlib import redirect_stdout, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock, patch
+
+import typer
+from typer.testing import CliRunner
+
+from haop.application.adoption_record import AdoptionRecord
+from haop.backup.changes.model import Columns, Listing, Query, Unread
+from haop.backup.repository import Lineage, parse
+from haop.backup.store.setup import StoreResult
+from haop.check.results import CheckReport, Reading, TableName, Unreadable
+from haop.cli.app import app
+from haop.cli.output import (
+    Result,
+    adopt,
+    backup,
+    changes,
+    check,
+    doctor,
+    drill_history,
+    drill_results,
+    follow,
+    guard,
+    move,
+    protect,
+    report,
+    restore,
+    roles,
+    show,
+)
+from haop.cli.output.store_setup import with_plan, with_result
+from haop.doctor.examination import Examination
+from haop.doctor.gather_hosts import Rules
+from haop.drills import measure
+from haop.drills.history import AlertRun, History
+from haop.drills.ledger.records import Restoration
+from haop.drills.series import Series, Suite
+from haop.drills.summary import AnomalousRow
+from haop.errors import NoPrimary
+from haop.file_backup.records import Status
+from haop.follow.application.readiness import Problem, Readiness
+from haop.follow.drill import FollowerDrillResult
+from haop.model.application_report import FilesReport, FileSyncStatus
+from haop.model.config.container import ContainerSpec
+from haop.model.finding import Finding, Severity
+from haop.model.service import ServiceState, State
+from haop.move.plan import MovePlan
+from haop.move.request import MoveOutcome
+from haop.operations.init import Protection
+from haop.project import Event
+from haop.report import archive
+from haop.report.parts import Part
+from haop.state.core.operations import Intent
+from haop.state.core.pairing import Contact, Report, Stage
+from haop.upgrade import major, minor, rehearsal
+from tests import support
+from tests.cli import test_changes, test_widths
+from tests.drills import test_history
+from tests.releases.tour import keys
+from tests.unit import test_adoption_screens, test_backups, test_doctor
+
+Documents = Iterator[tuple[str, Result | dict]]
+
+NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
+ROOT = Path("/srv/shop-ha")
+FINDING = Finding(code="unreachable", severity=Severity.WARNING, message="db3 does not answer", node="db3")
+SPEC, _OBSERVED = test_widths.status()
+SEEN = replace(_OBSERVED, findings=(FINDING,))
+CLUSTER = Mock(project=SimpleNamespace(spec=SPEC, root=ROOT))
+STORE = StoreResult(url="s3://backups/shop", recovery_file=ROOT / "recovery.txt", has_backup=True)
+STORE_PLAN = Mock(access=Mock(url=STORE.url))
+
+
+def json_keys() -> set[str]:
+    """The lines of golden/json-documents.txt."""
+    groups = (_adopt, _protect, _follow, _backups, _upgrade, _drills, _diagnostics, _others)
+    found = {f"{command}: {key}" for group in groups for command, each in group() for key in keys(_printed(each))}
+    return {line for line in found if ".parameters." not in line}  # those names are PostgreSQL's
+
+
+def _printed(result: Result | dict) -> dict:
+    if isinstance(result, dict):
+        return result
+    with redirect_stdout(io.StringIO()) as out, suppress(typer.Exit):
+        show(result, as_json=True)
+    return json.loads(out.getvalue())
+
+
+def _run(command: str, *arguments: str, code: int = 0) -> tuple[str, dict]:
+    """Run a command in an empty folder."""
+    with support.folder() as folder:
+        words = ["-C", str(folder), *command.split(), *arguments, "--json"]
+        done = CliRunner().invoke(app, words, catch_exceptions=False)
+    assert done.exit_code == code, done.output
+    return command, json.loads(done.stdout)
+
+
+def _adopt() -> Documents:
+    plan = test_adoption_screens.adoption(dump=True)
+    record = AdoptionRecord(container="shop-db-1", id="0f" * 32, taken=plan.taken, accounts=(), undo=())
+    start = Mock(override=plan.override, remarks=plan.remarks, command="docker compose up")
+    yield "adopt --dry-run", adopt.adopted(ROOT, plan, done=False)
+    yield "adopt", with_result(adopt.adopted(ROOT, plan, done=True), STORE)
+    yield "adopt (again)", adopt.repaired(Mock(root=ROOT, record=record, start=start), done=True)
+    yield "adopt --undo", adopt.undone(ROOT, record, None, None, [ROOT / ".env"], done=True)
+    with (
+        patch("haop.cli.commands.adopt._require_project"),
+        patch("haop.cli.commands.adopt.open_cluster"),
+        patch("haop.adoption.request.replace_data"),
+    ):
+        yield _run("adopt --afresh")
+
+
+def _protect() -> Documents:
+    spec = replace(SPEC, container=ContainerSpec(project="shop", service="db"))
+    plan = SimpleNamespace(root=ROOT, spec=spec, container=spec.container, roles=(), facts=Mock(missing_settings={}))
+    seen = replace(SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW)
+    yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), is_last=True), STORE_PLAN)
+    yield "protect", with_result(protect.protected(Mock(project=SimpleNamespace(spec=spec)), seen), STORE)
+    yield "protect --undo --dry-run", protect.sentence("remove all but the backups", is_last=True)
+    yield "protect --undo", protect.undone("shop-db-1", ["the backups"])
+
+
+def _follow() -> Documents:
+    at = NOW.timestamp()
+    files = FilesReport(state=FileSyncStatus(term=1, since=at, copied_at=at), container="shop-files", at=at)
+    own, theirs = Report(stage=Stage.FOLLOWER, term=1, files=files), Report(stage=Stage.SOURCE, term=1)
+    contact = Contact(at=at, peer="other", own=own, theirs=theirs, seen_at=at)
+    yield "follow", follow.followed(CLUSTER, replace(SEEN, contact=contact), tolerated=())
+    yield "follow --dry-run", follow.planned("haop.follow/1", ["clone db1"])
+    yield "follow --stop", follow.ended("other", is_notified=True)
+    yield "promote", follow.promoted(CLUSTER, SEEN, Mock())
+    yield "promote --dry-run", follow.planned("haop.promote/1", ["promote db1"])
+    problem = Problem(check="images", message="an image is missing", hint=None)
+    ready = Readiness(copies_files=True, problems=(problem,), is_password_checked=True)
+    proof = FollowerDrillResult(
+        copy_seconds=2, promotion_seconds=1, last_commit=at, last_commit_age_seconds=3, application=ready
+    )
+    yield "drill follower", follow.drilled(proof)
+
+
+def _backups() -> Documents:
+    repository = parse(test_backups.listing())
+    lineages, files = [Lineage(name="original", repository=repository)], Status(taken_at=NOW.timestamp())
+    yield "backup list", backup.with_files(backup.backups(repository, lineages), files, NOW)
+    yield "backup list --offsite", backup.with_files(backup.offsite(lineages), files, NOW)
+    change = replace(test_changes.DROP, columns=Columns(dropped=("price",)))
+    listing = Listing(changes=iter([change]), unread=[Unread(since=NOW, until=NOW, reason="a gap")], unknown_names=())
+    yield "backup changes", changes.listed(Query(since=NOW), listing, "shop", "haop")
+
+
+def _upgrade() -> Documents:
+    index = SimpleNamespace(database="shop", name="orders_name", why="its collation changes")
+    conversion = Mock(old=CLUSTER, new=CLUSTER, indexes=[index])
+    lists = dict.fromkeys(("extensions", "computed", "stale", "warnings"), ())
+    rehearsed = rehearsal.Plan(conversion=conversion, outage_seconds=4, clone_seconds=9, disk_bytes=2**30, **lists)
+    done = Mock(cluster=CLUSTER, assessment=SEEN, outage_seconds=4, warnings=())
+    collation = Mock(database="shop", locale="en_US", recorded="2.36", indexes=[index.name], partitioned=())
+    rolling = minor.Plan(
+        new=CLUSTER,
+        primary="db1",
+        image=None,
+        base=None,
+        tags=(),
+        build=Mock(number=180001),
+        outdated={},
+        changed=[(collation, "2.41")],
+        is_configured=True,
+    )
+    with (
+        patch.multiple("haop.cli.commands.upgrade", open_cluster=lambda *_, **__: CLUSTER, _reads=Mock()),
+        patch.multiple("haop.upgrade.records", read=lambda _: None, read_minor=lambda _: None),
+        patch("haop.upgrade.request._target"),
+        patch.object(rehearsal, "rehearse", return_value=rehearsed),
+        patch.object(rehearsal.Plan, "lines", return_value=()),
+        patch.object(major, "upgrade", return_value=done),
+        patch.object(minor, "plan", return_value=rolling),
+    ):
+        yield _run("upgrade --check")
+        yield _run("upgrade --check --to", str(SPEC.postgres + 1))
+        yield _run("upgrade --to", str(SPEC.postgres + 1), "--yes")
+        yield _run("upgrade --finish")
+
+
+def _drills() -> Documents:
+    restoration = Restoration(backup="20260131T120000Z", expected=400, missing=0, surplus=0)
+    measured = replace(test_history.MEASURED, restoration=restoration, scripts=(measure.ClientFigures(client="a.sql"),))
+    run = test_history.report(fault="restore", measured=measured)
+    series = Series(fault="restore", wanted=1, reports=(run,))
+    # The tour has the settings of a real run.
+    yield "drill restore", {**_printed(drill_results.runs(Suite(series=(series,)))), "settings": {}}
+    yield "drill suite", drill_results.runs(Suite(series=(series, series)))
+    interrupted = Intent(action="switchover", node="db1", at=NOW.isoformat())
+    yield "drill heal", drill_results.healed(interrupted, "db2", has_standbys=True)
+    past = History(reports=(run,), damaged={ROOT / "drill.json": "it is empty"})
+    alert = AlertRun(at=NOW, alert="test", verdict=measure.Result.PASSED, reason=None)
+    yield "drill history", drill_history.history(past, [alert], ())
+    with patch.multiple(
+        drill_history, salvage=Mock(), ledger=Mock(), anomalous_rows=lambda *_: [AnomalousRow(1, "lost")]
+    ):
+        yield "drill show --rows", drill_history.rows(CLUSTER.project, ROOT / "drill.json", run)
+
+
+def _diagnostics() -> Documents:
+    table = Reading(
+        database="shop", table=TableName("public", "orders", "orders"), answers={"db2": Unreadable("invalid page")}
+    )
+    yield "check", check.result(SPEC, CheckReport(at=NOW, primary="db1", checks=(), readings=(table,)))
+    yield "check (no primary)", check.failure(SPEC, NoPrimary("no primary"), lambda: SEEN)
+    facts = replace(test_doctor.healthy_facts("hosts"), firewall=(Rules(hosts=("h1",), script="table inet haop {}"),))
+    yield "doctor", doctor.result(Examination(facts=facts, diagnoses=()), ())
+    event = Event(at=NOW, actor="guard", action="guard failover", outcome="done")
+    with patch.object(guard, "observe", return_value=SEEN):
+        yield "guard status", guard.result(CLUSTER, Mock(guard=None, state={}, events=[event]))
+    with support.folder() as folder:
+        path = folder / "report.tar.gz"
+        yield "report", report.written(path, archive.write(path, NOW, lambda: [Part("status.json", "{}")]))
+
+
+def _others() -> Documents:
+    yield _run("explain", FINDING.code)
+    yield "(error)", _run("status", code=2)[1]
+    yield "copy", restore.staging_cluster_started(CLUSTER, SEEN)
+    yield "switchover", roles.switchover(Mock(old="db1", new="db2"), [FINDING], done=True)
+    arrived = Mock(cluster=CLUSTER, assessment=SEEN, expected=(), accepted=())
+    yield "move", move.result(MoveOutcome(MovePlan(source=ROOT, target=Path("/srv/new")), arrived))
