@@ -27,7 +27,7 @@ def index(found: Sequence[Explanation]) -> Result:
 def _result(found: Sequence[Explanation], parts: Iterator[tuple[str, str]]) -> Result:
     text = "\n\n".join(f"{typer.style(title, bold=True)}\n\n{body}" for title, body in parts)
     entries = [{"code": it.code, "chapter": it.chapter, "page": it.page, "markdown": it.markdown} for it in found]
-    return Result([verbatim(text)], {"explanations": entries})
+    return Result([verbatim(text)], {"schema": "haop.explain/1", "explanations": entries})
 
 
 def _width() -> int:

@@ -15,12 +15,14 @@ from haop.operations.status import Assessment
 from haop.protect import setup
 from haop.protect.plan import Plan
 
+_PLAN_SCHEMA = "haop.protect/1"
 _PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop", "summarize_wal": "for incremental backups"}
 
 
 def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
     """Return all that haop will add; as a document only if nothing follows."""
     document = {
+        "schema": _PLAN_SCHEMA,
         "container": planned.container.name,
         "postgres": planned.spec.postgres,
         "folder": str(planned.root),
@@ -57,7 +59,7 @@ def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
 
 def sentence(text: str, *, is_last: bool) -> Result:
     """Return a plan of one sentence; as a document only if nothing follows."""
-    return Result([text], {"plan": text} if is_last else None)
+    return Result([text], {"schema": _PLAN_SCHEMA, "plan": text} if is_last else None)
 
 
 def protected(cluster: Cluster, assessment: Assessment) -> Result:
@@ -87,4 +89,5 @@ def _next_steps(cluster: Cluster) -> Iterator[str]:
 
 
 def undone(container: str, left: Sequence[str]) -> Result:
-    return Result([f"{container} is no longer protected", *(f"kept: {each}" for each in left)], {"kept": left})
+    document = {"schema": "haop.protect.undo/1", "kept": left}
+    return Result([f"{container} is no longer protected", *(f"kept: {each}" for each in left)], document)
