@@ -177,7 +177,7 @@ class _CheckRun:
     def replication_role(self) -> Check:
         role = self.cluster.secrets.replication_user
         spec = self.cluster.project.spec
-        facts = queries.role_facts(self.primary.endpoint, self.admin, role, adopted=bool(spec.application.volumes))
+        facts = queries.role_facts(self.primary.endpoint, self.admin, role, adopted=spec.application.is_adopted)
         # Not only with sync_strict, which an operator removes for a while to go on with one copy.
         uses_slots = spec.copies_slots or (spec.hosts and spec.has_archive)
         excess = judge_role(role, facts, needs={maintenance.DATABASE, maintenance.FALLBACK} if uses_slots else ())

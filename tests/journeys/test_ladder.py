@@ -77,6 +77,7 @@ def lose_the_volume(journey):
 def adopt(journey):
     with journey.step("adoption", then=_BETWEEN):
         journey.machine.run(f"haop adopt db --yes --first-port {journey.first_port}")
+    journey.machine.run("haop check")  # the roles of the protected container stay
 
 
 def fail_over(journey):

@@ -106,6 +106,7 @@ def move(site, client):
     with writing(client, "move", site.acknowledged):
         site.shells[0].haop("move", NEW, *hosts, "--yes")
     assert site.acknowledged <= client.read()
+    site.shells[0].haop("check")
 
 
 def hints(shell):

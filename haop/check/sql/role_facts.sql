@@ -14,6 +14,13 @@ SELECT
         FROM pg_auth_members AS membership
         JOIN pg_roles AS granted ON granted.oid = membership.roleid
         WHERE membership.member = role.oid
+            -- The group of `haop protect` stays in the data. It counts only if somebody has given it a right.
+            AND (granted.rolname <> 'haop_roles'
+                OR granted.rolsuper OR granted.rolcreatedb OR granted.rolcreaterole OR granted.rolbypassrls
+                OR granted.oid IN (SELECT member FROM pg_auth_members)
+                OR granted.oid IN (
+                    SELECT refobjid FROM pg_shdepend
+                    WHERE (classid, objid) NOT IN (SELECT tableoid, oid FROM pg_database WHERE datname = 'haop_maintenance')))
         ORDER BY 1
     ) AS member_of,
     ARRAY(
