@@ -10,6 +10,7 @@ from haop.docker import definitions, images
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model.service import State
+from haop.runtimes.compose import state_volume
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.compose.stack import ContainerCreator
 
@@ -65,6 +66,14 @@ def test_node_is_observed_although_its_container_or_the_name_of_its_image_cannot
 
     assert runtime.state("db1").state is State.STOPPED
     assert runtime._image({"Config": {"Image": "haop-adopted-a:1"}, "Image": "old"}).startswith("haop-adopted-a:1@")
+
+
+def test_state_mirror_is_opened_although_the_command_has_removed_the_name_of_the_image(tmp_path, monkeypatch):
+    containers = Mock(has_image=lambda _: False, inspect=lambda _: {"Image": "sha256:01"})
+    monkeypatch.setattr(state_volume, "Containers", lambda *_: containers)
+    monkeypatch.setattr(state_volume.volume_folder, "open_volume", lambda _containers, _volume, image: tmp_path / image)
+
+    assert state_volume._find(project_in(tmp_path), "id") == tmp_path / "sha256:01" / "id"
 
 
 def test_placeholder_gets_no_variable_of_the_services(tmp_path, monkeypatch):

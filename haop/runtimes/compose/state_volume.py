@@ -109,7 +109,11 @@ def _find(project: Project, identity: str) -> Path | None:
     containers = Containers(project.spec.name, identity)
     if not containers.volume_exists(RECORDS_VOLUME):
         return None
-    return volume_folder.open_volume(containers, _volume(project), node_image(project.spec)) / identity
+    image = node_image(project.spec)
+    # The command may have changed the image since it opened the project, as the adoption of a protected container does.
+    if not containers.has_image(image) and (applying := containers.inspect(bundle.APPLY)):
+        image = applying["Image"]
+    return volume_folder.open_volume(containers, _volume(project), image) / identity
 
 
 def _volume(project: Project) -> str:
