@@ -17,12 +17,12 @@ from haop.cluster import Cluster, adopted_volume
 from haop.docker import listing
 from haop.docker.containers import ADOPTED_SERVICE_OF
 from haop.endpoint.config import PrimaryEndpoint
-from haop.guard import application_stack
+from haop.guard import application_stack, process
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.project import Project
+from haop.project import Project, unfinished
 from haop.system.clock import SYSTEM_CLOCK
 
 _REMOVAL_SHOWN = timedelta(days=1)
@@ -132,7 +132,10 @@ def _note(*, code: str, message: str) -> Finding:
 def _stopped_with_stack(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
     if not application_stack.stopped_at(cluster.project):
         return
-    if not any(node.service.put_back or node.service.has_failed for node in status.nodes):
+    can_start = not any(node.service.put_back or node.service.has_failed for node in status.nodes)
+    if can_start and application_stack.is_starting(cluster) and process.running_guard(cluster.project):
+        yield unfinished.in_progress("the guard starts the nodes with your stack").finding
+    elif can_start:
         override = override_record.override_of(cluster.project)
         command = start_command.command(override) if override else "docker compose up --detach"
         yield _note(code="stopped-with-stack", message=f"the nodes were stopped with your stack; to start: {command}")

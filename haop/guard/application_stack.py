@@ -8,7 +8,7 @@ import logging
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import repeat
 from pathlib import PurePosixPath
@@ -41,6 +41,7 @@ _ENGINE_SECONDS = 0.4  # a shutdown of the engine signals the guard at about the
 _BEAT_SECONDS = 2.0  # the endpoint stops waiting after 10 s of silence
 _ACTION_SECONDS, _LAST_BYTES_SECONDS = 120.0, 10.0
 _EXAMINATION_SECONDS = 60.0
+_USUAL_START = timedelta(seconds=30)  # after that the operator needs a hint, and no advice to wait
 
 
 def is_followed(project: Project) -> bool:
@@ -51,6 +52,12 @@ def is_followed(project: Project) -> bool:
 def stopped_at(project: Project) -> datetime | None:
     """Return when the nodes were stopped with the stack; None if they have been started since."""
     return datetime.fromisoformat(words[0]) if (words := _read(project)) else None
+
+
+def is_starting(cluster: Cluster) -> bool:
+    """Return whether the adopted service has just been started again, so that a running guard starts the nodes."""
+    since = stopped_at(cluster.project)
+    return bool(since and _runs_since(cluster, max(since, datetime.now(UTC) - _USUAL_START)))
 
 
 def complete_nodes(project: Project) -> list[str]:
