@@ -89,7 +89,8 @@ class Recovery:
                 else:
                     recovery.accept_loss = accept_loss
                     return recovery
-        raise other_machine.with_hint(refusals[0], target, pairing.PAIRING.read_if_intact(cluster.project.records))
+        refusal = other_machine.with_move_hint(refusals[0], target, cluster.project.spec)
+        raise other_machine.with_hint(refusal, target, pairing.PAIRING.read_if_intact(cluster.project.records))
 
     @classmethod
     def plan_temporary(cls, cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Self:

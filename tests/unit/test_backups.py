@@ -362,6 +362,17 @@ def test_refused_target_names_the_machine_that_took_the_writes_before(folder, mo
     assert ("in which first took the writes are on that machine" in refusal.value.hint) == is_named
 
 
+@pytest.mark.parametrize(("hosts", "target", "is_named"), [(3, at(-5), True), (0, at(-5), False), (3, Target(), False)])
+def test_refused_target_names_the_project_from_before_a_move(folder, monkeypatch, hosts, target, is_named):
+    monkeypatch.setattr(BackupService, "all_of", lambda _: [Mock()])
+    monkeypatch.setattr(Recovery, "_plan_with_service", Mock(side_effect=Refused("cannot", hint="possible: today")))
+    cluster = Mock(project=Mock(records=folder))
+    cluster.project.spec.hosts = [Mock()] * hosts
+    with pytest.raises(Refused) as refusal:
+        Recovery.plan_for_running(cluster, target, Mock())
+    assert ("old project's folder: haop copy" in refusal.value.hint) == is_named
+
+
 def test_hint_names_the_backup_service_that_has_ended(monkeypatch):
     states = {"backup": State.RUNNING, "backup-h2": State.STOPPED}
     cluster = MagicMock(runtime=Mock(state=lambda name: Mock(state=states[name])))
