@@ -124,7 +124,8 @@ def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
 def with_store(cluster, run, store):  # noqa: F811
     config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
     prefix = cluster.project.root.parent.name
-    config.write_text(f'{config.read_text()}\n[offsite]\nstore = "s3://{BUCKET}/{prefix}"\nendpoint = "{store.url}"\n')
+    table = f'[offsite]\nstore = "s3://{BUCKET}/{prefix}"\nendpoint = "{store.url}"\ninclude_configuration = true\n'
+    config.write_text(f"{config.read_text()}\n{table}")
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
     return run("up", "--yes")
 
