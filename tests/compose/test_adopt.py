@@ -95,7 +95,7 @@ def assert_down_keeps_data(haop: Haop, project: Path, container: str, volume: st
     """Assert that `down --volumes` keeps the old container and its data."""
     done = haop("-C", str(project), "down", "--volumes", "--yes")
     assert done.code == 0, done.err
-    assert f"kept the adopted volume {volume}: haop did not create it" in done.out
+    assert f"kept the adopted volume {volume}: it belongs to the application" in done.out
     found = state(container)
     assert not found["State"]["Running"]
     assert found["Name"] == "no"

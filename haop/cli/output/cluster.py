@@ -53,7 +53,7 @@ def stopped(project: Project, services: Sequence[str], *, volumes: bool) -> Resu
     deleted = f"deleted all data of {project.spec.name}" if volumes else "nothing was running"
     lines: list[Part] = [Text(f"stopped {', '.join(services)}" if services else deleted)]
     if volumes and (kept := ", ".join(project.spec.application.volumes.values())):
-        lines.append(f"kept the adopted volume {kept}: haop did not create it")
+        lines.append(f"kept the adopted volume {kept}: it belongs to the application")
     if volumes and salvage.list_folders(project):
         lines.append("kept the discarded WAL, which has rows of these data: haop salvage list")
     if services and not volumes and project.spec.deployment.in_containers:
