@@ -100,6 +100,7 @@ class Machine:
         return parse_lineages(self.read("list").splitlines())
 
     def assert_wal_is_stored(self, *before, line="original"):
+        (self.folder / "state/listing.tar").unlink(missing_ok=True)  # or it would fetch what an earlier `list` saw
         self.read(*before, "fetch", line, segment(0))
         fetched = {path.stem: gzip.decompress(path.read_bytes()) for path in self.folder.glob("fetched/wal/*")}
         local = {path.name: path.read_bytes() for path in self.home.glob("wal/*")}
