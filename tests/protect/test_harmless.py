@@ -32,6 +32,15 @@ def in_state(shop, begin, end):
         shop.docker(end, shop.guard, shop.backup)
 
 
+def backups(shop):
+    return {*shop.repository.glob("backups/*.info")}
+
+
+def await_new_backup(shop, before):
+    """Until then no restore gets past a gap in the archive."""
+    wait_until(lambda: backups(shop) - before, deadline=180, pause=1, waiting_for="a backup")
+
+
 def assert_wal_is_removed(shop):
     assert shop.sql("SELECT count(*) FROM pg_replication_slots") == "0"
     shop.sql(*("INSERT INTO orders DEFAULT VALUES", "SELECT pg_switch_wal()") * 12)
@@ -87,21 +96,21 @@ def test_receiver_is_no_synchronous_standby(shop):
 
 def test_frozen_services_hold_no_commit_shutdown_or_wal(shop):
     with in_state(shop, "pause", "unpause"):
+        before = backups(shop)
         shop.write()
         assert_goes_down_cleanly(shop)
         assert_wal_is_removed(shop)
     shop.await_archive()
+    await_new_backup(shop, before)
 
 
 def test_stopped_services_hold_no_wal_and_close_the_gap_with_a_backup(shop):
     archived = shop.write()
     with in_state(shop, "stop", "start"):
-        before = {*shop.repository.glob("backups/*.info")}
+        before = backups(shop)
         assert_wal_is_removed(shop)
         assert_goes_down_cleanly(shop)
-    wait_until(
-        lambda: {*shop.repository.glob("backups/*.info")} - before, deadline=180, pause=1, waiting_for="a backup"
-    )
+    await_new_backup(shop, before)
     orders = shop.write()
     shop.haop("restore", "--latest", "--yes")
     assert shop.orders() == orders
