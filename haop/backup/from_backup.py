@@ -212,12 +212,16 @@ class Origin:
         content, history = recovery.repository, recovery.route.history
         if history != content.history or recovery.route.lsn:
             return ()
-        found, restored_at = [], None
+        found, restored_at, is_fetched = [], None, False
         for fork in history.forks:
             if recovery.choice.end < fork.at or not (began := _overlap_start(content, fork)):
                 continue
+            if self._store and _is_after_format_2(content, fork):
+                continue
             first = content.number(fork.at)
-            self._fetch(content.name(fork.timeline, first))
+            if not is_fetched:  # the first fork's fetch brings the WAL of all later timelines
+                self._fetch(content.name(fork.timeline, first))
+                is_fetched = True
             commit = _last_commit(self._service, content, content.history_of(fork.timeline), first)
             # Both ran at the same time if the new timeline has a transaction before the last commit of the old one.
             if commit and self._service.scan(choice.wal_run(content, history, fork.at).arguments(commit)).stop:
@@ -242,6 +246,18 @@ def _overlap_start(content: Repository, fork: Fork) -> datetime | None:
     if not own or not later or own[-1].abandoned or any(each.left == fork.timeline for each in content.restores):
         return None
     return min(later) if own[-1].written >= min(later) else None
+
+
+def _is_after_format_2(stored: Repository, fork: Fork) -> bool:
+    """Return whether a store has WAL in zstd before a fork, which no restore of format 2 could have replayed.
+
+    A store's times are those of the uploads, so they make many a failover look like an overlap. Disproving that would
+    take a download of all WAL since.
+    """
+    return any(
+        each.is_zstd and timeline <= fork.timeline and number < stored.number(fork.at)
+        for (timeline, number), each in stored.segments.items()
+    )
 
 
 def _confirm_possible_loss(recovery: Recovery, request: Request) -> None:

@@ -157,6 +157,7 @@ class Segment:
     complete: bool
     written: datetime
     abandoned: bool = False  # in `abandoned/`
+    is_zstd: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -512,7 +513,7 @@ def _segments(files: Sequence[tuple[str, int, datetime]], size: int) -> dict[tup
     for path, length, written in sorted(files, key=lambda file: file[2]):
         if length and (match := _SEGMENT.fullmatch(path)):
             key = int(match[2], 16), int(match[3], 16) * (2**32 // size) + int(match[4], 16)
-            new, old = Segment(not match[5], written, match[1] != "wal"), found.get(key)
+            new, old = Segment(not match[5], written, match[1] != "wal", path.endswith(".zst")), found.get(key)
             # The script prefers them in the same order.
             if old is None or (not new.abandoned, new.complete) >= (not old.abandoned, old.complete):
                 found[key] = new

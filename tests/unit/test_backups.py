@@ -17,6 +17,7 @@ from haop.backup import post_restore
 from haop.backup.choice import Scan, Target, choose, find_route, wal_run
 from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
+from haop.backup.from_backup import Origin
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Lineage, Repository, active_lineages, parse, parse_health
 from haop.backup.service import BackupService
@@ -371,6 +372,20 @@ def test_refused_target_names_the_project_from_before_a_move(folder, monkeypatch
     with pytest.raises(Refused) as refusal:
         Recovery.plan_for_running(cluster, target, Mock())
     assert ("old project's folder: haop copy" in refusal.value.hint) == is_named
+
+
+@pytest.mark.parametrize(("form", "fetches"), [(".zst", 0), (".gz", 1)])
+def test_restore_fetches_the_wal_of_past_failovers_only_from_a_store_of_format_2(form, fetches):
+    """Timeline 1 goes on in zstd after its fork, as it would after an upgrade of haop."""
+    forks = [f"text wal/00000003.history {line}\t{Lsn(FORK.position + line)}\tpromoted" for line in (1, 2)]
+    wal = [*segments(1, range(4), form=form), *segments(1, [4, 5]), *segments(2, [4]), *segments(3, [4, 5])]
+    found, service, store = parse(["format 3", *forks, *wal]), Mock(), Mock()
+    service.scan.return_value = Scan()
+    origin = Origin(service, store, Mock())
+    origin._lineage = Lineage(name="original", repository=found)
+    recovery = Mock(repository=found, route=Mock(history=found.history, lsn=None), choice=Mock(end=Lsn(6 * SIZE)))
+    assert origin._concurrent_timelines(recovery) == ()
+    assert (store.fetch.call_count, service.scan.call_count) == (fetches, 2 * fetches)
 
 
 def test_hint_names_the_backup_service_that_has_ended(monkeypatch):
