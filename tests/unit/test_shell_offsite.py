@@ -9,7 +9,9 @@ SCRIPT = Path(__file__).parents[2] / "templates" / "backup" / "offsite_fetch.sh"
 STUBS = """
 set -eu
 state=$PWD/state metadata=points HAOP_STORE=bucket/shop
-list_lines() { :; }
+list_lines() { echo original; }
+use_line() { here=closed:; }
+list_newest_batch() { :; }
 has_met_damage() { false; }
 refuse() { echo "$1" >&2; exit 78; }
 sanitised_line() { cat; }
