@@ -82,6 +82,25 @@ def among_rows(
                 yield from _taken_keys(changes, index)
 
 
+def rows_to_check(changes: Changes, oldest_xid: str) -> str:
+    """Return the query for the changes that rely on a live row which was written by that transaction or a later one.
+
+    Such a row was edited, or is a new one with the key of a deleted row; SQL cannot tell which. The query is empty if
+    the changes rely on no live row.
+    """
+    # The first limit leaves out the frozen rows from before a wraparound.
+    is_new = f"BETWEEN age(pg_snapshot_xmax(pg_current_snapshot())::xid) AND age({literal(oldest_xid)}::xid)"
+    queries = [
+        f"SELECT c.{changes.row} FROM ({changes.targets(changes.sets(_child_columns(key)))}) AS c"
+        f" WHERE EXISTS ({_live_parent(key)} AND age(p.xmin) {is_new})"
+        for key in keys_to_parents(changes)
+    ]
+    if changes.has(Action.UPDATE):
+        is_updated = f"x.action = 'update' AND {changes.active()}"
+        queries.append(f"SELECT x.n FROM {changes.with_live()} WHERE {is_updated} AND age(l.xmin) {is_new}")
+    return " UNION ".join(queries)
+
+
 def keys_to_parents(changes: Changes) -> list[ForeignKey]:
     """Return the foreign keys through which the undo may make a row refer to another one."""
     return [key for key in changes.table.parents if changes.may_set(_child_columns(key))]
@@ -159,8 +178,7 @@ def _missing_parents(
     if key.parent_root in created:
         yield _skip(changes, f"{key.parent} was created since, so its ids may mean other rows", number, referring)
     reason = f"the row of {key.parent} that it refers to is gone"
-    live = f"SELECT FROM {'' if key.is_partitioned else 'ONLY '}{key.parent} AS p WHERE {_refers(key, 'p', 'c')}"
-    yield _skip(changes, reason, number, f"{referring} AND NOT EXISTS ({live})")
+    yield _skip(changes, reason, number, f"{referring} AND NOT EXISTS ({_live_parent(key)})")
     for parent in parents:
         if parent.may_take_away(columns):
             leaving = f"SELECT FROM {parent.with_live()} WHERE {_refers(key, 'l', 'c')} AND {_loses(parent, key)}"
@@ -242,6 +260,10 @@ def _collide(index: Index, left: str, right: str) -> str:
         test = term.test(one, other)
         tests.append(f"({test} OR num_nulls({one}, {other}) = 2)" if index.are_nulls_equal else test)
     return all_of(tests)
+
+
+def _live_parent(key: ForeignKey) -> str:
+    return f"SELECT FROM {'' if key.is_partitioned else 'ONLY '}{key.parent} AS p WHERE {_refers(key, 'p', 'c')}"
 
 
 def _refers(key: ForeignKey, parent: str, child: str) -> str:

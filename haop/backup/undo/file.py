@@ -13,6 +13,10 @@ from haop.backup.undo.tables import Description
 from haop.postgres.connection import query
 
 _FEW_ROWS = 5_000  # the changes have no index, so with more of them a nested loop could take for ever
+_TO_CHECK = (
+    "These rows, or the rows that they refer to, were written after this file. An edit is no problem. If a new row has "
+    "got the key of a deleted row, as after setval, the undo takes it for the deleted row: correct that by hand."
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +31,7 @@ class Undo:
     files: str  # the result of `files_query`, for which `reuse` holds
     files_query: str
     positions: Sequence[Position]  # the file refuses if a sequence is behind
+    oldest_xid: str  # `reuse` knows the work of all earlier transactions
     owner: str  # of the tables; all code runs as this role
     needs_superuser: bool  # as the login
     search_path: str  # as SQL; for the bodies of the functions that checks and indexes call
@@ -58,6 +63,7 @@ def render(undo: Undo, major: int) -> str:
         ),
         "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, restarted, created))),
         "reports": _block(1, (line for each in changes for line in _report(each))),
+        "rows_to_check": _block(2, (line for each in changes for line in _warning(each, undo.oldest_xid))),
         "writes": _block(2, _writes(changes)),
     }
     return query("backup/undo/undo").format(quote=dollar_quote("".join(fields.values()), "body"), **fields)
@@ -82,6 +88,23 @@ def _report(changes: Changes) -> Iterator[str]:
     yield f"    conflict_tables := conflict_tables || {literal(shown)}::text;"
     yield f"    RAISE NOTICE '%: conflicts: %; see: TABLE %;', {literal(str(changes.table))}, known, {literal(shown)};"
     yield "END IF;"
+
+
+def _warning(changes: Changes, oldest_xid: str) -> Iterator[str]:
+    """Yield the lines that store and name the rows whose key, or whose parent's key, may have been reused."""
+    if not (numbers := conflicts.rows_to_check(changes, oldest_xid)):
+        return
+    name, shown = literal(str(changes.table)), literal(format_table_name((changes.schema, f"{changes.stem}_to_check")))
+    yield "BEGIN"
+    yield f"    EXECUTE {literal(f'SELECT count(*) FROM ({numbers}) AS found')} INTO known;"
+    yield "    IF known > 0 THEN"
+    yield f"        {_execute(writes.keep_to_check(changes, numbers))}"
+    yield f"        RAISE WARNING '%: rows to check: %; see: TABLE %;', {name}, known, {shown}"
+    yield f"            USING HINT = {literal(_TO_CHECK)};"
+    yield "    END IF;"
+    yield "EXCEPTION WHEN insufficient_privilege THEN"  # a grant of single columns leaves out xmin
+    yield f"    RAISE WARNING '%: cannot tell whether a key was reused after this file: %', {name}, SQLERRM;"
+    yield "END;"
 
 
 def _writes(everything: Sequence[Changes]) -> Iterator[str]:

@@ -18,7 +18,7 @@ from haop.backup.tables.move_back import safe_schemas
 from haop.backup.tables.restore import destination
 from haop.backup.tables.selection import TableSelection
 from haop.backup.undo import conflicts, file, reuse, scope
-from haop.backup.undo.changes import Changes
+from haop.backup.undo.changes import Action, Changes
 from haop.backup.undo.comparison import ColumnsChanged, Comparison, dump_script
 from haop.backup.undo.file import Undo
 from haop.backup.undo.scope import Request, Scope
@@ -234,7 +234,9 @@ def _plan_file(
     watching, positions = reuse.files_query(watched), reuse.positions(link, watched, owner)
     ((files,),) = link.execute(watching.encode())
     ((steps,),) = link.execute(reuse.steps_query(_with_parents(plan)).encode())
-    parents = {key.parent_root for each in changes for key in conflicts.keys_to_parents(each)}
+    ((oldest_xid,),) = link.execute("SELECT pg_snapshot_xmin(pg_current_snapshot())::xid::text")
+    matched = {key.parent_root for each in changes for key in conflicts.keys_to_parents(each)}
+    matched |= {each.table.root for each in changes if each.has(Action.UPDATE)}
     of_watched = reuse.parse_marks(files, steps)
     marks = {oid: of_watched[oid] for oid in _with_parents(plan) & of_watched.keys()}
     ((may_create,),) = link.execute(_MAY_CREATE, [owner])
@@ -243,7 +245,7 @@ def _plan_file(
     schemas = [*(each.table.schema for each in changes), "public", *(name for (name,) in link.execute(_SCHEMAS))]
     search_path = ", ".join(dict.fromkeys(["pg_catalog", *safe_schemas(link, schemas, owner).values()]))
     # The last use of the connection: reading the WAL may take so long that it is lost.
-    reused = reuse.find(cluster, link, chosen, then=comparison.marks, now=marks, parents=parents, progress=progress)
+    reused = reuse.find(cluster, link, chosen, then=comparison.marks, now=marks, matched=matched, progress=progress)
     return Undo(
         commits=str(chosen.commits),
         schema=comparison.schema,
@@ -253,6 +255,7 @@ def _plan_file(
         files=files,
         files_query=watching,
         positions=positions,
+        oldest_xid=oldest_xid,
         owner=owner,
         needs_superuser=not (can_log_in and may_create),
         search_path=search_path,

@@ -59,7 +59,7 @@ class Reuse:
 
     restarted: Collection[int]  # they lost rows, and were truncated or have issued their ids again
     created: Collection[int]  # they are younger than the first commit
-    doubtful: Sequence[TableName]  # the other parents that lost rows
+    doubtful: Sequence[TableName]  # the other tables that lost rows, and whose live rows the undo relies on
 
 
 def files_query(tables: Collection[int]) -> str:
@@ -100,15 +100,15 @@ def find(
     *,
     then: Mapping[int, Marks],
     now: Mapping[int, Marks],
-    parents: Collection[int],
+    matched: Collection[int],
     progress: Progress,
 ) -> Reuse:
-    """Examine the tables of an undo, and the `parents` to which it makes rows refer."""
+    """Examine the tables of an undo, and their parents. In the `matched` tables it knows live rows by key alone."""
     existing = then.keys() & now.keys()
     reset = {oid for oid in existing if then[oid].is_restarted_in(now[oid])}
     rewritten = {oid for oid in existing if then[oid].is_rewritten_in(now[oid])}
     restarted = reset & rewritten
-    unsure = (reset | rewritten | existing.intersection(parents)) - restarted
+    unsure = (reset | rewritten | existing.intersection(matched)) - restarted
     names = {oid: (schema, name) for oid, schema, name in link.execute(_NAMES, [[*unsure]])}
     lost = set()
     for oid, is_emptied in _losses(cluster, link, scope, names, progress) if names else ():

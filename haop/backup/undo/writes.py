@@ -38,6 +38,15 @@ def keep_replaced(changes: Changes) -> str | None:
     )
 
 
+def keep_to_check(changes: Changes, numbers: str) -> str:
+    """Return the statement that stores the rows of the query `numbers` as they were before the commits."""
+    columns = ", ".join(f"x.b{each.number} AS {each.name}" for each in changes.table.stored)
+    return (
+        f"CREATE TABLE {changes.relation('to_check')} AS SELECT {columns}"
+        f" FROM {changes.relation()} AS x WHERE x.n IN ({numbers}) ORDER BY x.n"
+    )
+
+
 def write(everything: Sequence[Changes]) -> str:
     """Return the one statement that changes all tables. Its array has three numbers for each table, as `_counts`.
 

@@ -106,7 +106,7 @@ def _reuse_warnings(scope: Scope, undo: Undo) -> Iterator[Part]:
     if names := [*map(format_table_name, undo.reuse.doubtful)]:
         message = (
             f"{', '.join(names)} has lost rows since; if new rows got their keys, as after setval or from a fixture, "
-            "the undo would make rows refer to those new rows"
+            "the undo would take those new rows for the lost ones"
         )
         hint = "in that case do not run the undo, and compare with the earlier rows: " + scope.table_restore(names)
         yield partial(warn, one_line(message), hint)

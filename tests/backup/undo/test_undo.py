@@ -21,6 +21,9 @@ USERS = """
     INSERT INTO users (name) SELECT 'old' || n FROM generate_series(1, 20) AS n;
     INSERT INTO orders (owner, name) TABLE users"""
 REISSUED = "public.users has lost rows since, and may have issued their ids again"
+# The sequence ends at its former value.
+REUSE_LAST_ID = """
+    DELETE FROM users WHERE id = 20; SELECT setval('users_id_seq', 19); INSERT INTO users (name) VALUES ('guest')"""
 # The planner calls this function, too.
 AS_CLERK_ONLY = """
     CREATE FUNCTION as_clerk(value int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
@@ -295,6 +298,29 @@ def test_parent_that_lost_rows_gets_a_warning_if_its_sequence_shows_nothing(shop
 
 
 @on_newest
+def test_updated_table_that_lost_rows_gets_a_warning_if_its_sequence_shows_nothing(shop):
+    shop.write(USERS)
+    commit = shop.commit("UPDATE users SET name = 'guest'")
+    shop.write(REUSE_LAST_ID)
+    assert "public.users has lost rows since; if new rows" in " ".join(shop.prepare(commit).screen.split())
+
+
+@pytest.mark.parametrize(
+    ("table", "mistake"),
+    [("orders", "DELETE FROM orders"), ("users", "UPDATE users SET name = 'guest'")],
+    ids=["parent", "own-table"],
+)
+def test_file_lists_the_rows_whose_key_may_have_been_reused_after_it_was_written(shop, table, mistake):
+    shop.write(USERS)
+    prepared = shop.prepare(shop.commit(mistake))
+    shop.write(REUSE_LAST_ID)
+    assert (
+        f"WARNING:  public.{table}: rows to check: 1; see: TABLE {prepared.schema}.{table}_to_check" in prepared.run()
+    )
+    assert shop.sql(f"SELECT id FROM {prepared.schema}.{table}_to_check") == [(20,)]
+
+
+@on_newest
 def test_no_row_returns_to_a_parent_that_was_emptied_after_the_file_or_created_again(shop):
     shop.write(USERS)
     commit = shop.commit("DELETE FROM orders WHERE id = 1")
@@ -356,8 +382,14 @@ def test_file_runs_if_sequences_have_gone_on_or_cannot_be_read(shop):
     shop.sql("ALTER TABLE public.users OWNER TO clerk; GRANT ALL ON public.users TO shop")
     shop.sql("GRANT USAGE ON SCHEMA public TO clerk")
     prepared = shop.prepare(shop.commit("DELETE FROM orders WHERE id = 1"))
-    shop.write("INSERT INTO orders DEFAULT VALUES")
-    assert "1 returned" in prepared.run()
+    shop.write("INSERT INTO orders DEFAULT VALUES; UPDATE users SET name = 'edited' WHERE id = 2")
+    assert "1 returned" in (printed := prepared.run())
+    assert "WARNING" not in printed
+
+    shop.sql("REVOKE ALL ON public.users FROM shop; GRANT SELECT (id) ON public.users TO shop")
+    printed = shop.prepare(shop.commit("DELETE FROM orders WHERE id = 1")).run()
+    assert "public.orders: cannot tell whether a key was reused" in printed
+    assert "1 returned" in printed
 
 
 @on_newest

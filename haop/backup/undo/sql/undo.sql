@@ -109,6 +109,7 @@ BEGIN
 
     is_stopped := conflicts > 0 AND NOT may_skip;
     IF NOT is_stopped THEN
+{rows_to_check}
 {writes}
         CREATE TABLE {schema}.undone AS SELECT now() AS at, conflicts AS skipped_rows, conflict_tables AS skipped_in;
     END IF;
