@@ -76,10 +76,20 @@ class Lifetime:
         _LOG.info("another guard has taken over: this guard exits")
         return False
 
+    def is_outdated(self) -> bool:
+        """Return whether this guard is a service that will restart, because another configuration was applied."""
+        return self._is_service and applied.version(self._project) != self._version
+
+    def extend_watchdog(self, seconds: float) -> None:
+        """Give one action so many seconds; the next check sets the usual limit again."""
+        if self._is_service:
+            own_container.beat(seconds)
+            self._beat_due = 0.0
+
     def _why_restart(self, runtime_problem: str | None) -> str | None:
         if own_container.state_directory_stamp(self._project) != self._state_directory_stamp:
             return "the cluster's state directory was removed or taken over"
-        if applied.version(self._project) != self._version or own_container.has_new_owner(self._project):
+        if self.is_outdated() or own_container.has_new_owner(self._project):
             return "another configuration was applied"
         if runtime_problem and docker_socket.is_replaced():
             return "Docker has a new socket"

@@ -91,9 +91,8 @@ class Guard:
         self._stops = Stops(cluster) if cluster.deployment.in_containers else None
         self._other_machine = OtherMachine(cluster.project)
         self._is_undecided = False
-        self._is_service = own_container.is_service(cluster.project)
         self._lifetime = Lifetime(cluster.project, lock, self._actions.report_problem)
-        is_pending = self._is_service and not own_container.is_in_effect(cluster.project)
+        is_pending = own_container.is_service(cluster.project) and not own_container.is_in_effect(cluster.project)
         self._configuration_due = 0.0 if is_pending else math.inf
 
     def run(self, until: threading.Event) -> None:
@@ -354,9 +353,9 @@ class Guard:
                     return
                 if self._other_machine.why_wait() or claims.claimed_services(self._cluster.project) != self._claimed:
                     return
-                if self._is_service:
-                    own_container.beat(_ACTION_SECONDS)
-                    self._beat_due = 0.0
+                if self._lifetime.is_outdated():  # an action could take back what `haop up` has just set
+                    return
+                self._lifetime.extend_watchdog(_ACTION_SECONDS)
                 action()
         except Exception as error:  # noqa: BLE001 - see above
             self._actions.report_problem(what, error, node)
