@@ -3,5 +3,10 @@
 SELECT coalesce(json_object_agg(oid, json_build_array(
     ARRAY(SELECT pg_relation_filenode(relid) FROM (SELECT oid UNION SELECT relid FROM pg_partition_tree(oid)) AS tree (relid)
         ORDER BY relid),
-    ARRAY(SELECT pg_relation_filenode(sequence) FROM ({sequences}) AS used WHERE relation = pg_class.oid ORDER BY sequence)
-) ORDER BY oid), '{{}}')::text FROM pg_class WHERE oid = ANY (ARRAY[{tables}]::oid[])
+    coalesce(sequence_files, '{{}}')
+) ORDER BY oid), '{{}}')::text
+FROM pg_class LEFT JOIN (
+    SELECT relation, array_agg(pg_relation_filenode(sequence) ORDER BY sequence) AS sequence_files
+    FROM ({sequences}) AS used GROUP BY relation
+) AS by_table ON relation = oid
+WHERE oid = ANY (ARRAY[{tables}]::oid[])
