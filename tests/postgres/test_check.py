@@ -176,6 +176,7 @@ PRIVILEGES = {
     "ALTER ROLE replicator CREATEDB": ("CREATEDB", "ALTER ROLE replicator NOCREATEDB"),
     "GRANT pg_monitor TO replicator": ("member of pg_monitor", "REVOKE pg_monitor FROM replicator"),
     "CREATE ROLE haop_roles IN ROLE pg_monitor ROLE replicator": ("member of haop_roles", "DROP ROLE haop_roles"),
+    "CREATE ROLE haop_roles ADMIN replicator": ("member of haop_roles", "DROP ROLE haop_roles"),
     "GRANT SELECT (a), UPDATE ON mine TO replicator": (
         "SELECT on column a of table public.mine of shop; UPDATE on table public.mine of shop",
         "REVOKE ALL ON mine FROM replicator; REVOKE ALL (a) ON mine FROM replicator",

@@ -17,6 +17,8 @@ SELECT
             -- The group of `haop protect` stays in the data. It counts only if somebody has given it a right.
             AND (granted.rolname <> 'haop_roles'
                 OR granted.rolsuper OR granted.rolcreatedb OR granted.rolcreaterole OR granted.rolbypassrls
+                OR membership.admin_option
+                OR (SELECT has_database_privilege(granted.oid, oid, 'CREATE') FROM pg_database WHERE datname = 'haop_maintenance')
                 OR granted.oid IN (SELECT member FROM pg_auth_members)
                 OR granted.oid IN (
                     SELECT refobjid FROM pg_shdepend
