@@ -255,7 +255,7 @@ def _is_after_format_2(stored: Repository, fork: Fork) -> bool:
     take a download of all WAL since.
     """
     return any(
-        each.is_zstd and timeline <= fork.timeline and number < stored.number(fork.at)
+        each.is_zstd and not each.abandoned and timeline <= fork.timeline and number < stored.number(fork.at)
         for (timeline, number), each in stored.segments.items()
     )
 
