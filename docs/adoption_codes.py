@@ -31,7 +31,7 @@ NOTES = {
     False: "`--dry-run`, `-v` and `--json` show all notes in full, and add these:",
 }
 FATES = (
-    "The nodes get it; of `deploy`, only the limits.",
+    "The nodes get the key, and a later edit after `haop up --carry-edits`. Of `deploy` they get only the limits.",
     "It stays with the service, which is the endpoint.",
     "The nodes do not get it, and the plan names it. So it is with any key that is not listed here.",
     "Some values are refused; see above.",
