@@ -1,7 +1,8 @@
 """What the guard's service does between a new configuration and its own restart."""
 
 from contextlib import nullcontext
-from unittest.mock import MagicMock, Mock
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 from haop.guard import lifetime, loop
 
@@ -12,8 +13,9 @@ def test_guard_does_not_act_by_a_replaced_configuration(tmp_path, monkeypatch):
     monkeypatch.setattr(loop.guard_hold, "guard_may_act", lambda _: nullcontext(True))
     monkeypatch.setattr(loop.claims, "claimed_services", lambda _: frozenset())
     (link := tmp_path / "applied").symlink_to("sync")
-    guard, action = MagicMock(_stops=None, _claimed=frozenset()), Mock()
-    guard._other_machine.why_wait.return_value = None
+    action = Mock()
+    guard = SimpleNamespace(_cluster=Mock(), _lock=Mock(), _actions=Mock(), _stops=None, _claimed=frozenset())
+    guard._other_machine = Mock(why_wait=lambda: None)
     guard._lifetime = lifetime.Lifetime(Mock(applied=link), Mock(), Mock())
 
     loop.Guard._attempt(guard, "sync", action)
