@@ -46,9 +46,11 @@ A default is what applies when the key is missing; `haop init` writes other valu
 ENV_HEAD = """
 ## .env
 
-Keep this file secret and out of git, and keep a copy away from the machine. haop refuses it if other users can read
-it. Every value is a string, and `${NAME}` in a value is not expanded. The file may have keys of your own, for
-`[web.environment]`. That of a protected container needs no password of `postgres` or of your application.
+This file is beside `haop.toml`, and is not your application's `.env`. Keep the file secret and out of git; some setups
+need [a copy elsewhere](backups.md#what-else-to-keep-elsewhere). haop refuses the file if other users can read it.
+
+Every value is a string, and `${NAME}` in a value is not expanded. The file may have keys of your own, for
+`[web.environment]`. For a protected container, the file needs no password of `postgres` or of your application.
 
 | key | `haop init` writes | meaning |
 |---|---|---|"""
