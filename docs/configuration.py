@@ -117,7 +117,7 @@ DERIVED = {
     "compose.image": "`postgres:MAJOR`",
     "local.bindir": "[detected](runtimes.md#versions-of-postgresql)",
     "local.user": "the user who called sudo, else `postgres`, else `nobody`",
-    "web.command": "that of the image",
+    "web.command": "the image's command",
     "web.listens_on": "`port`",
     "web.url": "required if not on Compose",
 }

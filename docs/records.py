@@ -16,9 +16,10 @@ HEAD = """\
 
 <!-- Written by docs/records.py. Do not edit: change the declarations, then run it again. -->
 
-haop keeps its files in `.haop/` and in a cluster's [state directory](applied.md#where-it-is). This page lists the
-files that stay until you delete them, that `.haop/` links to, or that are *secret*, which means that only their owner
-can read them. The other files are locks and working state, which [the source declares](architecture.md#stored-state).
+haop keeps its files in `.haop/` and in a cluster's [state directory](applied.md#where-the-files-are). This page
+lists the files that stay until you delete them, that `.haop/` links to, or that are *secret*, which means that only
+their owner can read them. The other files are locks and working state, which
+[the source declares](architecture.md#stored-state).
 
 Do not edit these files, and delete one only if a message of haop asks for that. A *volatile* file is not flushed to the
 disk, so a power cut can lose its last change. A name that ends in `.new` is the temporary file of a write, or reserves
