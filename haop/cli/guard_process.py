@@ -78,12 +78,11 @@ def _until_signal() -> Iterator[threading.Event]:
 
 def _await_turn(found: project.Project, stop: threading.Event) -> bool:
     """Idle while another guard runs, or none is wanted: Docker would restart a service that exits, again and again."""
-    version = applied.version(found)
     if process.running_guard(found):
         _LOG.info("another guard is running: this one waits")
     while process.running_guard(found) or not found.spec.guard.enabled:
         own_container.beat(process.STALLED_SECONDS)
-        if stop.wait(1) or applied.version(found) != version:
+        if stop.wait(1) or applied.version(found) != found.applied_version:
             return False
     return True
 

@@ -26,7 +26,6 @@ class Lifetime:
     def __init__(self, project: Project, lock: GuardLock, report: Callable[[str, Exception], object]) -> None:
         self._project, self._lock, self._report_problem = project, lock, report
         self._is_service = own_container.is_service(project)
-        self._version = applied.version(project)
         self._state_directory_stamp = own_container.state_directory_stamp(project)
         self._checked_at = self._beat_due = 0.0
         self._project_seen_at = time.monotonic()
@@ -78,7 +77,7 @@ class Lifetime:
 
     def is_outdated(self) -> bool:
         """Return whether this guard is a service that will restart, because another configuration was applied."""
-        return self._is_service and applied.version(self._project) != self._version
+        return self._is_service and applied.version(self._project) != self._project.applied_version
 
     def extend_watchdog(self, seconds: float) -> None:
         """Give one action so many seconds; the next check sets the usual limit again."""

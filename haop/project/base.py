@@ -62,6 +62,7 @@ class Project:
     state_directory: Path | None = None  # of a Compose cluster; it exists once the stack has been started
     placement: Placement = _DEFAULT_PLACEMENT
     is_applied: bool = False  # the applied configuration, not the desired one of the project folder
+    applied_version: str | None = field(default=None, compare=False)  # `applied.version` when it was loaded
     uses_folder: bool = True  # the guard does not
     config: str = field(default="", repr=False)  # the text of `haop.toml`
     env: str | None = field(default=None, repr=False)  # that of `.env`; None: the folder's, once it is needed

@@ -153,7 +153,7 @@ def _load_applied(root: Path, *, uses_folder: bool) -> Project | None:
         return None
     if project.state_directory and not project.placement.no_home and project.records == project.dot_haop:
         return None  # `.haop` has a link to another cluster's state directory, or a backup of one
-    return with_rebuilt_spec(replace(project, is_applied=True, uses_folder=uses_folder))
+    return with_rebuilt_spec(replace(project, is_applied=True, applied_version=version.name, uses_folder=uses_folder))
 
 
 def _with_etcd_configuration(project: Project) -> Project:

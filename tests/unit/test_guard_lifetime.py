@@ -16,7 +16,7 @@ def test_guard_does_not_act_by_a_replaced_configuration(tmp_path, monkeypatch):
     action = Mock()
     guard = SimpleNamespace(_cluster=Mock(), _lock=Mock(), _actions=Mock(), _stops=None, _claimed=frozenset())
     guard._other_machine = Mock(why_wait=lambda: None)
-    guard._lifetime = lifetime.Lifetime(Mock(applied=link), Mock(), Mock())
+    guard._lifetime = lifetime.Lifetime(Mock(applied=link, applied_version="sync"), Mock(), Mock())
 
     loop.Guard._attempt(guard, "sync", action)
     assert action.call_count == 1

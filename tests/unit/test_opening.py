@@ -7,6 +7,7 @@ import pytest
 
 from haop.cluster import command_lock
 from haop.errors import Refused
+from haop.guard.lifetime import Lifetime
 from haop.operations import desired_configuration
 from haop.operations.init import write_project
 from haop.project import (
@@ -92,6 +93,14 @@ def test_only_the_keys_of_commands_count_before_they_are_applied(started):
     project = load(root)
     assert (project.spec.durability, project.spec.objectives.write_recovery_seconds) == ("async", 42)
     assert desired_configuration.read(project).changes == {"cluster.durability": 'set to "sync"'}
+
+
+def test_guard_is_outdated_if_another_configuration_is_applied_while_it_starts(started):
+    root = started("shop")
+    loaded = loading.load_for_guard(load(root).state_directory)
+    assert not Lifetime(loaded, None, print).is_outdated()
+    applied.publish(loaded.applied.parent, {CONFIG: f"{loaded.config}# edited".encode()}, private=True)
+    assert Lifetime(loaded, None, print).is_outdated()
 
 
 def test_changes_show_no_secret(started):
