@@ -254,8 +254,9 @@ def _is_after_format_2(stored: Repository, fork: Fork) -> bool:
     A store's times are those of the uploads, so they make many a failover look like an overlap. Disproving that would
     take a download of all WAL since.
     """
+    ends = {each.timeline: stored.number(each.at) for each in stored.history.forks if each.at <= fork.at}
     return any(
-        each.is_zstd and not each.abandoned and timeline <= fork.timeline and number < stored.number(fork.at)
+        each.is_zstd and not each.abandoned and number < ends.get(timeline, 0)
         for (timeline, number), each in stored.segments.items()
     )
 

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from haop.backup import post_restore
+from haop.backup import from_backup, post_restore
 from haop.backup.choice import Scan, Target, choose, find_route, wal_run
 from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
@@ -386,6 +386,13 @@ def test_restore_fetches_the_wal_of_past_failovers_only_from_a_store_of_format_2
     recovery = Mock(repository=found, route=Mock(history=found.history, lsn=None), choice=Mock(end=Lsn(6 * SIZE)))
     assert origin._concurrent_timelines(recovery) == ()
     assert (store.fetch.call_count, service.scan.call_count) == (fetches, 2 * fetches)
+
+
+def test_zstd_that_another_cluster_wrote_after_its_fork_does_not_date_a_later_fork():
+    forks = [f"text wal/00000003.history {line}\t{Lsn(at * SIZE + 100)}\tpromoted" for line, at in ((1, 4), (2, 8))]
+    wal = [*segments(1, range(5), form=".gz"), *segments(1, [6]), *segments(2, range(4, 9), form=".gz")]
+    found = parse(["format 3", *forks, *wal, *segments(3, [8])])
+    assert [from_backup._is_after_format_2(found, fork) for fork in found.history.forks] == [False, False]
 
 
 def test_hint_names_the_backup_service_that_has_ended(monkeypatch):
