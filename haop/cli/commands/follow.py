@@ -46,15 +46,15 @@ def follow(
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Keep a copy of a Compose cluster on this second machine.
+    """Run a standby of a Compose cluster on this second machine.
 
-    It brings the configuration, the passwords, the CA and the image through ssh, and clones the data. From then on the
-    copy streams through one TLS port that admits only this machine. No commit waits for it, and it is never promoted by
-    itself: see haop promote. Run it in an empty folder. For an adopted application a terminal asks whether to copy its
-    files, too; with --yes that needs --files. A repeat keeps that choice.
+    Run the command in an empty folder. It fetches the configuration, the passwords, the CA and the image through ssh,
+    and clones the data. From then on the standby streams through one TLS port that admits only this machine. No commit
+    waits for the standby, and only haop promote promotes it. For an adopted application a terminal asks whether to copy
+    the application's files, too; with --yes that needs --files. A repeat keeps that choice.
 
-    Without URL it makes a machine that has returned after a promotion the follower. Repeat it after an interruption,
-    after an upgrade of the first machine, and after each deployment there, to get the new images.
+    Without URL, a machine that has returned after a promotion becomes the follower. Repeat the command after an
+    interruption, after an upgrade of the first machine, and after each deployment there, to get the new images.
 
     \b
     Exit codes: 0 it follows, 1 failed partway, 2 refused, 3 it does not stream.

@@ -143,7 +143,7 @@ def join(
         bool, typer.Option("--take-over", help="Only make this the cluster's main folder, instead of another.")
     ] = False,
 ) -> None:
-    """Write a lost project folder again, or take over a cluster on another machine. Overwrites nothing.
+    """Write a lost project folder again, or let this machine operate a cluster on several hosts. Overwrites nothing.
 
     On one machine it writes the files that the folder lacks, as the last haop up has applied them: haop.toml, .env,
     the certificates and stack/. With Docker Compose the whole folder may be lost; if the current one has other files,
