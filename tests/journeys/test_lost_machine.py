@@ -18,7 +18,7 @@ from tests.journeys.site import COMPOSE_FILE, sql
 from tests.journeys.test_without_haop import images
 from tests.monitoring.receiver import Receiver
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
+pytestmark = pytest.mark.timeout(2400)
 
 LOSS_SECONDS = 90
 CLUSTER = "news-ha"

@@ -20,7 +20,7 @@ from tests.journeys.owner import Shell
 from tests.journeys.test_lost_machine import LOSS_SECONDS, put
 from tests.journeys.test_without_haop import images
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
+pytestmark = pytest.mark.timeout(2400)
 
 RECOVERY_FILE = f"{CLUSTER}-recovery.env"
 PUBLISHED = f"{REGISTRY}/forge:stable"

@@ -25,18 +25,17 @@ def forge(request):
 
 
 @pytest.mark.parametrize("forge", [WITHOUT_FILES], indirect=True)
-@pytest.mark.parametrize("upgraded_first", ["follower", "source"])
-def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge, upgraded_first):
+def test_pair_works_with_one_side_upgraded_and_gets_the_files_with_both(forge):
+    """The next test upgrades the follower first. In both tests each version has each role."""
     first, second = forge.shells
-    early, late = {"follower": (second, first), "source": (first, second)}[upgraded_first]
     follow_with_the_release(first, second)
     assert "extends:" in second.file(OVERRIDE).read_text()
 
-    upgrade(early)
+    upgrade(first)
     hand_over(forge, first, second)
     hand_over(forge, second, first)
 
-    upgrade(late)
+    upgrade(second)
     assert "extends:" not in second.file(OVERRIDE).read_text(), "the follower has the lines of this version"
     get_the_files(forge, first, second)
 
