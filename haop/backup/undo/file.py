@@ -15,7 +15,7 @@ from haop.postgres.connection import query
 _FEW_ROWS = 5_000  # the changes have no index, so with more of them a nested loop could take for ever
 _TO_CHECK = (
     "These rows, or the rows that they refer to, were written after this file, or during a transaction that was still "
-    "open when haop wrote the file. An edit is no problem. If a new row has got the key of a deleted row, as after "
+    "open when the file was made. An edit is no problem. If a new row has got the key of a deleted row, as after "
     "setval, the undo takes it for the deleted row: correct that by hand."
 )
 
