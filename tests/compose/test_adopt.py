@@ -15,8 +15,6 @@ from psycopg import conninfo
 
 from haop.adoption import container as foreign
 from haop.adoption import facts
-from haop.cluster import Cluster
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose.stacks import docker, loaded, try_docker
@@ -224,18 +222,25 @@ def test_interrupted_adoption_is_resumed(haop: Haop, folder: Path, monkeypatch: 
         assert_down_keeps_data(haop, project, name, name)
 
 
-def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: Path) -> None:
+def test_adopt_bind_mount_of_postgres_18_with_a_superuser_and_a_logical_slot(haop: Haop, folder: Path) -> None:
     """Without POSTGRES_USER the application stays the superuser, and `haop psql` connects as that role."""
     name, port = f"adopt18-{os.getpid()}", support.free_ports(3)
     project, data = folder / "ha", folder / "data"
     data.mkdir()
     arguments = ["--env", f"POSTGRES_PASSWORD={PASSWORD}", "--env", "POSTGRES_DB=shop"]
     arguments += ["--publish", f"127.0.0.1:{port}:5432", "--volume", f"{data}:/var/lib/postgresql"]
-    with existing_container(name, 18, *arguments), cluster_removed_afterwards(haop, project):
+    with (
+        existing_container(name, 18, *arguments, command=("-c", "wal_level=logical")),
+        cluster_removed_afterwards(haop, project),
+    ):
         psql(name, ROWS, user="postgres")
         rows = as_application(port, "postgres")
+        read_a_logical_slot(name)
         done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
         assert done.code == 0, done.err
+        assert "its logical slots are kept" in done.out + done.err
+        question = "SELECT slot_name FROM pg_replication_slots WHERE failover"
+        assert support.sql(loaded(project), "db1", question) == [("events",)]
         assert haop("-C", "ha", "psql", "-c", "SELECT FROM orders").code == 0
         assert_replicated(project, rows)
         assert as_application(port, "postgres") == rows
@@ -249,29 +254,16 @@ def test_adopt_bind_mount_of_postgres_18_owned_by_superuser(haop: Haop, folder: 
         assert [entry.name for entry in (data / "18" / "docker").iterdir()] == [facts.MOVED_NOTE]
 
 
-def test_adopt_keeps_a_logical_slot_that_is_being_read(haop: Haop, folder: Path) -> None:
-    name, project = f"adoptslot-{os.getpid()}", folder / "ha"
-    arguments = ["--env", f"POSTGRES_PASSWORD={PASSWORD}", "--env", "POSTGRES_USER=shop"]
-    arguments += ["--volume", f"{name}:/var/lib/postgresql"]
-    with (
-        existing_container(name, 18, *arguments, command=("-c", "wal_level=logical")),
-        cluster_removed_afterwards(haop, project),
-    ):
-        psql(name, "CREATE PUBLICATION feed", "SELECT pg_create_logical_replication_slot('events', 'pgoutput')")
-        read = (
-            "pg_recvlogical -U shop -d shop -S events --start -f /dev/null -o proto_version=1 -o publication_names=feed"
-        )
-        docker("exec", "--detach", name, *read.split())
-        wait_until(
-            lambda: "events" in psql(name, "SELECT slot_name FROM pg_replication_slots WHERE active"),
-            deadline=20,
-            waiting_for="the consumer",
-        )
-        done = haop("adopt", name, "ha", "--name", name + "-ha", "--yes")
-        assert done.code == 0, done.err
-        assert "its logical slots are kept" in done.out + done.err
-        question = "SELECT slot_name FROM pg_replication_slots WHERE failover"
-        assert support.sql(Cluster.of(load(project)), "db1", question) == [("events",)]
+def read_a_logical_slot(name: str) -> None:
+    create = "SELECT pg_create_logical_replication_slot('events', 'pgoutput')"
+    psql(name, "CREATE PUBLICATION feed", create, user="postgres")
+    read = "pg_recvlogical -U postgres -d shop -S events --start -f /dev/null"
+    docker("exec", "--detach", name, *read.split(), "-o", "proto_version=1", "-o", "publication_names=feed")
+    wait_until(
+        lambda: "events" in psql(name, "SELECT slot_name FROM pg_replication_slots WHERE active", user="postgres"),
+        deadline=20,
+        waiting_for="the consumer",
+    )
 
 
 def test_unsupported_database_is_refused_with_every_reason(haop: Haop, folder: Path) -> None:

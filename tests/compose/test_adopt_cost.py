@@ -32,23 +32,20 @@ def test_adoption_applies_twice_and_runs_three_temporary_containers(haop, folder
         assert programs == {"sleep": 1, "sh": 2}  # the client; the copy of HAProxy, and the move
         assert started.count(APPLY) == 2  # the configuration, and the final record
 
-        assert (done := haop("up")).code == 0, done
+        assert_doctor_and_an_idle_up_ask_the_backup_service_once(haop, patch)
         assert started.count(APPLY) == 2
 
 
-def test_doctor_and_an_idle_up_ask_the_backup_service_once(haop, folder, monkeypatch):
+def assert_doctor_and_an_idle_up_ask_the_backup_service_once(haop, monkeypatch):
     commands = Counter()
 
     def counting_run(client, container, argv, **options):
         commands[argv[-1]] += 1
         return run_inside(client, container, argv, **options)
 
-    variables = "POSTGRES_USER: shop, POSTGRES_PASSWORD: secret", "PGUSER: shop, PGPASSWORD: secret"
-    with Stack(folder, 17, *variables).running() as stack:
-        assert (done := stack.adopt(haop, "--backup", str(folder / "backups"))).code == 0, done
-        monkeypatch.setattr(docker_containers, "run_inside", counting_run)
-        assert "dropped table" in (done := haop("doctor")).out, done
-        assert commands.pop("health") == 1
+    monkeypatch.setattr(docker_containers, "run_inside", counting_run)
+    assert "dropped table" in (done := haop("doctor")).out, done
+    assert commands.pop("health") == 1
 
-        assert (done := haop("up")).code == 0, done
-        assert (commands["health"], commands["passwords"], commands["note"]) == (1, 1, 1)
+    assert (done := haop("up")).code == 0, done
+    assert (commands["health"], commands["passwords"], commands["note"]) == (1, 1, 1)

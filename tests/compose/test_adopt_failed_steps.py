@@ -6,7 +6,7 @@ import pytest
 
 from tests import support
 from tests.compose.application import Stack
-from tests.compose.stacks import docker, try_docker
+from tests.compose.stacks import docker
 from tests.conftest import require_image
 from tests.failure_points import fail
 
@@ -39,18 +39,14 @@ def policy(container):
 
 
 @contextmanager
-def running(folder, major):
+def running(folder):
     variables = "POSTGRES_USER: postgres, POSTGRES_PASSWORD: secret", "PGUSER: postgres, PGPASSWORD: secret"
-    shop = Shop(folder, 17, *variables, image=f"image: {require_image(major)}")
-    try:
-        with shop.running():
-            yield shop
-    finally:
-        try_docker("volume", "rm", f"{shop.name}-ha_adopted")
+    with Shop(folder, 17, *variables, image=f"image: {require_image(17)}").running() as shop:
+        yield shop
 
 
 def test_old_container_runs_until_clients_are_admitted_and_the_cluster_until_the_volume_is_released(haop, folder):
-    with running(folder, 17) as shop:
+    with running(folder) as shop:
         assert fail(shop.command(), _HELPER, lasting=True) == f"{RUNS}{shop.name}-db-1"
         shop.assert_served_by("")
         fail(shop.command(), "after start db1")
@@ -68,11 +64,3 @@ def test_old_container_runs_until_clients_are_admitted_and_the_cluster_until_the
         shop.assert_served_by("")
         assert (done := haop("adopt", "--undo", "--yes")).code == 0, done
         shop.assert_served_by("")
-
-
-def test_dump_is_repeated_after_the_old_container_has_run_again(haop, folder):
-    with running(folder, 14) as shop:
-        assert fail(shop.command("--postgres", "17"), "after write compose") == f"{RUNS}{shop.name}-db-1"
-        shop.assert_served_by("")
-        assert (done := haop("adopt", "db", "--yes")).code == 0, done
-        shop.assert_served_by("db1")

@@ -10,8 +10,10 @@ from haop.adoption.facts import MOVED_NOTE
 from haop.system.waiting import wait_until
 from tests.compose.application import Stack
 from tests.compose.stacks import docker, try_docker
+from tests.compose.test_adopt_failed_steps import RUNS, Shop
 from tests.compose.test_adopt_routines import ROWS, SHOP, copy, succeed
 from tests.conftest import require_image
+from tests.failure_points import fail
 
 READER = """\
   reader: {image: "postgres:17", entrypoint: [sleep, infinity], init: true, volumes: ["./pg:/data:ro"]}
@@ -118,18 +120,21 @@ def test_undo_after_an_upgrade_says_what_to_write_and_keeps_all_rows(haop, folde
 
 
 def test_service_that_was_adopted_by_dump_leaves_with_the_new_version_and_all_rows(haop, folder):
+    """The first attempt fails. Its dump is repeated, because the old container has run again."""
     old = require_image(14)
-    stack = Stack(folder, 17, *SHOP, image=f"image: {old}")
+    stack = Shop(folder, 17, *SHOP, image=f"image: {old}")
     volume = f"{stack.name}-ha_adopted"
     try:
         with stack.running():
-            assert (done := stack.adopt(haop, "--postgres", "17")).code == 0, done
-            stack.sql(INSERT)
+            assert fail(stack.command("--postgres", "17"), "after write compose") == f"{RUNS}{stack.name}-db-1"
+            stack.assert_served_by("")
+            succeed(haop, "adopt", "db", "--yes")
+            stack.assert_served_by("db1")
             assert "will not have every write" in succeed(haop, "adopt", "--undo", "--dry-run").out
             stack.edit(old, "postgres:17")
             assert f"name: {volume} and external: true" in refusal(haop)
             stack.edit("\n  data:", f"\n  data: {{name: {volume}, external: true}}")
             assert json.loads(succeed(haop, "adopt", "--undo", "--yes", "--json").out)["lost"] is None
-            assert stack.sql(f"{INSERT}; {ROWS}") == "1002"
+            assert stack.sql(f"{INSERT}; {ROWS}") == "1003"
     finally:
         try_docker("volume", "rm", volume)

@@ -115,6 +115,8 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         stack.edit("    tmpfs: [/etc/haop/endpoint/.haproxy]\n", "")
         stack.compose("up", "--detach", "--wait")
 
+        assert_rejected_setting_is_named_before_the_old_server_stops(haop, stack, monkeypatch)
+
         verify, carried, others = verification.verify, rules.carried_settings, []
 
         def verify_after_another_client(*arguments):
@@ -139,12 +141,12 @@ def test_failures_leave_the_single_container_running(haop, folder, monkeypatch):
         assert_as_before()
 
 
-def test_rejected_setting_is_named_before_the_old_server_stops(haop, folder, monkeypatch):
+def assert_rejected_setting_is_named_before_the_old_server_stops(haop, stack, monkeypatch):
     carried, invalid = rules.carried_settings, {"enable_seqscan": "sometimes"}
-    monkeypatch.setattr(rules, "carried_settings", lambda *given, **named: (invalid, carried(*given, **named)[1]))
-    with Stack(folder, 17, *SHOP).running() as stack:
-        started = stack.sql("SELECT pg_postmaster_start_time()")
+    started = stack.sql("SELECT pg_postmaster_start_time()")
+    with monkeypatch.context() as patch:
+        patch.setattr(rules, "carried_settings", lambda *given, **named: (invalid, carried(*given, **named)[1]))
         refused = stack.adopt(haop)
-        assert (refused.code, "rehearsal" in refused.err, "enable_seqscan" in refused.err) == (2, True, True), refused
-        assert stack.sql("SELECT pg_postmaster_start_time()") == started
-        assert leftovers(f"{stack.name}-ha") == []
+    assert (refused.code, "rehearsal" in refused.err, "enable_seqscan" in refused.err) == (2, True, True), refused
+    assert stack.sql("SELECT pg_postmaster_start_time()") == started
+    assert leftovers(f"{stack.name}-ha") == []

@@ -241,31 +241,32 @@ def test_data_that_stayed_after_down_and_a_port_that_is_not_published_are_report
         assert f"port = {port}, but db publishes no port" in findings(haop)["endpoint-differs"]["message"]
 
 
-def test_check_and_up_say_that_the_application_is_cut_off(haop, folder, caplog):
-    with Stack(folder, 17, *SHOP).running() as stack:
-        assert (done := stack.adopt(haop)).code == 0, done
-        assert_hint_restores_the_record_of_the_adoption(haop, stack.cluster.project)
-        stack.compose("stop", "db")
-        assert ((done := haop("check")).code, "addon-down" in done.out) == (3, True), done
-        stack.compose("up", "--detach", "--wait")
-        succeed(haop, "check")
+def assert_check_and_up_say_that_the_application_is_cut_off(haop, stack, caplog):
+    stack.compose("stop", "db")
+    assert ((done := haop("check")).code, "addon-down" in done.out) == (3, True), done
+    stack.compose("up", "--detach", "--wait")
+    succeed(haop, "check")
 
-        stack.sql("ALTER ROLE shop PASSWORD 'from-a-file'")
-        succeed(haop, "up", "--yes")
-        assert "the password of shop was reset" in caplog.text
-        caplog.clear()
-        env = stack.project / ".env"
-        env.write_text(re.sub(r"(?m)^DATABASE_PASSWORD=.*", "DATABASE_PASSWORD=from-a-file", env.read_text()))
+    stack.sql("ALTER ROLE shop PASSWORD 'from-a-file'")
+    succeed(haop, "up", "--yes")
+    assert "the password of shop was reset" in caplog.text
+    caplog.clear()
+    env = stack.project / ".env"
+    changed = re.sub(r"(?m)^DATABASE_PASSWORD=.*", "DATABASE_PASSWORD=from-a-file", env.read_text())
+    with support.replaced_text(env, changed):
         stack.sql("ALTER ROLE shop PASSWORD 'from-a-file'")
         assert ((done := haop("up", "--yes")).code, "was reset" in caplog.text) == (0, False), done
         assert stack.compose("exec", "-T", "-e", "PGPASSWORD=from-a-file", "app", "psql", "-Atc", ROWS) == "1000"
+    succeed(haop, "up", "--yes")
 
 
-def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop, folder):
+def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop, folder, caplog):
     (folder / "compose.override.yaml").write_text("services: {db: {labels: {mine: 'yes'}}}\n")
     with Stack(folder, 17, *SHOP).running() as stack:
         assert (done := stack.adopt(haop)).code == 0, done
         assert findings(haop).keys().isdisjoint({"image-changed", "endpoint-differs"})
+        assert_hint_restores_the_record_of_the_adoption(haop, stack.cluster.project)
+        assert_check_and_up_say_that_the_application_is_cut_off(haop, stack, caplog)
 
         (folder / "compose.override.yaml").write_text("services: {db: {labels: {mine: 'new'}}}\n")
         assert "lines-missing" in findings(haop)

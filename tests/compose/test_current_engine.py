@@ -73,6 +73,26 @@ volumes: {{data: {{}}}}
 """
 
 
+NEWEST = """
+import sys
+from haop.docker.containers import Containers
+from haop.system.progress import NO_PROGRESS
+from haop.upgrade.images import pull_newest
+image = pull_newest(Containers("shop", None), sys.argv[1], NO_PROGRESS, may_pull=True)
+print("failed" if image.failure else "passed", image.remark)
+"""
+
+
+def assert_image_whose_registry_is_down_does_not_pass_for_a_local_one(run):
+    """With the containerd store, only a registry can tell a pulled image from one that was built here."""
+    run("docker", "pull", pulled := f"{REGISTRY}/library/{IMAGE}")
+    run("docker", "tag", pulled, local := f"{REGISTRY}/never-pushed:1")
+    run("docker", "tag", pulled, down := f"127.0.0.1:9/{IMAGE}")
+    assert run(sys.executable, "-c", NEWEST, pulled) == "passed None\n"
+    assert run(sys.executable, "-c", NEWEST, local).startswith(f"passed the image {local} came from no registry")
+    assert run(sys.executable, "-c", NEWEST, down).startswith("failed cannot pull")
+
+
 def builds(run):
     return len(run("docker", "buildx", "history", "ls", "--format", "json").splitlines())
 
@@ -127,3 +147,5 @@ def test_pulled_image_is_adopted_and_upgraded_and_a_new_cluster_is_built_once(fo
         haop("up")
         assert builds(run) == before + 1
         haop("down", "--volumes", "--yes")
+
+        assert_image_whose_registry_is_down_does_not_pass_for_a_local_one(run)

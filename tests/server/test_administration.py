@@ -14,14 +14,6 @@ pytestmark = pytest.mark.timeout(1800)
 OTHER = {"db1": "db2", "db2": "db1"}
 
 
-def test_reboot_and_frozen_primary(owner):
-    assert (owner.primary(), owner.alerts()) == ("db1", [])
-    kill_primary(owner)
-    with failover(owner) as primary:
-        owner.run(f"docker pause {CLUSTER}-{primary}-1")
-    kill_primary(owner)
-
-
 def test_restart_of_docker(owner):
     server = owner.server
     with no_failover(owner):
@@ -48,7 +40,6 @@ def test_firewalls(owner):
     with undisturbed(owner):
         server.run("ufw", "--force", "enable")
         server.run("ufw", "reload")
-    kill_primary(owner)
 
     with undisturbed(owner):
         server.run("ufw", "default", "deny", "outgoing")
@@ -69,8 +60,9 @@ def test_firewalls(owner):
         server.run("systemctl", "restart", "docker")
 
 
-def test_late_backup_disk(owner):
+def test_reboot_late_backup_disk_and_frozen_primary(owner):
     server = owner.server
+    assert (owner.primary(), owner.alerts()) == ("db1", [])
     with no_failover(owner):
         server.shut_down()
         with owner.alert("is not mounted"):
@@ -78,6 +70,8 @@ def test_late_backup_disk(owner):
             owner.check_application()
         assert list(server.path(BACKUPS).iterdir()) == []
         server.run("mount", "--bind", "/media/late", BACKUPS)
+    with failover(owner) as primary:
+        owner.run(f"docker pause {CLUSTER}-{primary}-1")
     kill_primary(owner)
 
 

@@ -34,6 +34,8 @@ def test_up(owner):
 
 
 def test_failover(owner):
+    assert_port_that_docker_keeps_is_named(owner)
+
     # Only a command has failure points. The guard is back after the boot, and finds what its own failover would leave.
     owner.run(f"docker pause {CLUSTER}-guard-1 && docker kill {CLUSTER}-db1-1")
     owner.cut_power_during("haop failover --yes", "before haop.engines.streaming.members.Members.promote")
@@ -42,13 +44,13 @@ def test_failover(owner):
 
     owner.run(f"docker kill {CLUSTER}-db2-1")
     owner.await_writes()
-    eventually(owner.process_of, "db2")  # it is rejoining; for a cut during its start, see the next test
+    eventually(owner.process_of, "db2")  # it is rejoining; for a cut during its start, see the next function
     owner.cut_power()
     owner.check()
     assert owner.primary() == "db1"
 
 
-def test_port_that_docker_keeps(owner):
+def assert_port_that_docker_keeps_is_named(owner):
     """A cut at one instant of a container's start leaves its port with Docker, which may forward it to another node.
 
     No failure point is at that instant, so systemd forwards the port.
