@@ -32,10 +32,10 @@ NOTES = {
 }
 FATES = (
     "The nodes get the key, and a later edit after `haop up --carry-edits`. Of `deploy` they get only the limits.",
-    "It stays with the service, which is the endpoint.",
-    "The nodes do not get it, and the plan names it. So it is with any key that is not listed here.",
+    "The key stays with the service, which is the endpoint.",
+    "The nodes do not get the key, and the plan says so. That also holds for any key that is not listed here.",
     "Some values are refused; see above.",
-    "It is refused.",
+    "haop refuses the key.",
 )
 VARIABLES = """\
 Of the official image's variables, haop reads `POSTGRES_USER`, `POSTGRES_PASSWORD` and `POSTGRES_DB`, also in their
@@ -66,7 +66,7 @@ def page() -> str:
         lines += [f"\n{introduction}\n\n| code | means |\n|---|---|"]
         notes = (each for each in catalogue.adoption_remarks("notes") if bool(each.brief) is brief)
         lines += [row(f"`{each.code}`", note_text(each)) for each in notes]
-    lines += ["\n## Keys of the service\n\n| what becomes of it | keys of Compose |\n|---|---|"]
+    lines += ["\n## Keys of the service\n\n| what happens | keys of Compose |\n|---|---|"]
     for fate, text in zip(KeyHandling, FATES, strict=True):
         lines += [row(text, ", ".join(f"`{key}`" for key in KEYS if KEYS[key] is fate))]
     return "\n".join([*lines, f"\n{VARIABLES}\n"])
