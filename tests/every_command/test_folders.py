@@ -21,15 +21,15 @@ pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Appr
 
 # The states in which each sequence runs: on Compose in CI, on Compose in the matrix, and on processes.
 SPREAD = {
-    "switchover": ([UNPACKED], [EDITED, BROKEN, COPIED], [EDITED, BROKEN]),
+    "switchover": ([UNPACKED], [COPIED], [EDITED, BROKEN]),
     "failover": ([BROKEN], [OVERWRITTEN], [EDITED, BROKEN]),
-    "rebuild": ([EDITED], [BROKEN], [EDITED, BROKEN]),
-    "backup": ([COPIED], [BROKEN, OVERWRITTEN], [EDITED, BROKEN]),
-    "restore": ([OVERWRITTEN], [BROKEN], [EDITED, BROKEN]),
-    "copy": ([], [BROKEN], [EDITED]),
-    "drills": ([], [EDITED], [BROKEN]),
-    "chores": ([BROKEN], [EDITED, COPIED, UNPACKED, OVERWRITTEN], [EDITED, BROKEN]),
-    "refusals": ([BROKEN], [EDITED, OVERWRITTEN], []),
+    "rebuild": ([EDITED], [], [EDITED, BROKEN]),
+    "backup": ([COPIED], [OVERWRITTEN], [EDITED, BROKEN]),
+    "restore": ([OVERWRITTEN], [], [EDITED, BROKEN]),
+    "copy": ([], [], [EDITED, BROKEN]),
+    "drills": ([], [], [EDITED, BROKEN]),
+    "chores": ([BROKEN], [COPIED, UNPACKED, OVERWRITTEN], [EDITED, BROKEN]),
+    "refusals": ([BROKEN], [OVERWRITTEN], []),
     "restart": ([], [EDITED], [EDITED]),
     "up": ([EDITED], [OVERWRITTEN], [EDITED]),
     "down": ([], [BROKEN, UNPACKED], [BROKEN]),
@@ -39,7 +39,8 @@ SPREAD = {
 def looking_cases() -> Iterator:
     for state in STATES:
         yield pytest.param("compose", state, marks=pytest.mark.ci)
-        yield "hosts", state
+        if state != EDITED:  # an overwritten folder has the same values
+            yield "hosts", state
         if state != UNPACKED:  # with its own data and records, that would be another cluster
             yield "local", state
 

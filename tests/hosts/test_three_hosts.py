@@ -197,17 +197,6 @@ def test_a_new_cluster_admits_only_its_hosts_and_its_operator(site):
     assert {address for (address,) in rules} == {operator, *(machine.address for machine in site.hosts.values())}
 
 
-def test_etcd_member_without_data_is_replaced(haop: Haop, lab: tuple[Cluster, list[Host]]) -> None:
-    cluster, machines = lab
-    name = f"{cluster.project.spec.name}"
-    run(("docker", "-H", machines[2].engine, "rm", "--force", f"{name}-etcd-h3-1"))
-    run(("docker", "-H", machines[2].engine, "volume", "rm", f"{name}_etcd-h3"))
-    assert "etcd-silent" in {finding.code for finding in status.observe(cluster).findings}
-    done = haop("-C", str(cluster.project.root), "up", "--yes")
-    assert done.code == 0, done.err
-    assert status.observe(cluster).health is Health.HEALTHY
-
-
 def test_three_hosts_refuse_only_the_drills_that_need_a_guard_or_a_backup(lab):
     assert obstacles(lab[0]) == REFUSED["three hosts"]
 

@@ -17,9 +17,17 @@ WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
 
 @pytest.mark.timeout(900)
 def test_first_year(folder):
+    """Take the steps that use the changed passwords. The year on Alpine also has the others."""
     require_compose()
     with with_miniflux(folder) as journey:
-        live_a_year(journey, change_passwords)
+        adopt(journey)
+        turn_on_backups_and_alerts(journey)
+        change_passwords(journey)
+        fail_over(journey)
+        take_the_stack_down_and_up(journey)
+        reboot(journey)
+        back_up(journey)
+        undo(journey)
 
 
 @pytest.mark.timeout(900)
@@ -30,15 +38,15 @@ def test_first_year_on_alpine_with_a_password_that_haop_does_not_know(folder):
 
     require_compose()
     with with_miniflux(folder, edit) as journey:
-        live_a_year(journey, change_the_unknown_password)
+        live_a_year(journey)
 
 
-def live_a_year(journey, change_of_passwords):
+def live_a_year(journey):
     adopt(journey)
     turn_on_backups_and_alerts(journey)
     fail_over(journey)
     restore_a_table(journey)
-    change_of_passwords(journey)
+    change_the_unknown_password(journey)
     switch_over(journey)
     fail_over_from_a_hang(journey)
     take_the_stack_down_and_up(journey)

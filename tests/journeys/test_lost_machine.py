@@ -58,12 +58,8 @@ def test_recovery_file_brings_the_application_back(folder, command, server):
         wait_until(lambda: rehearsed - store.objects().keys(), deadline=150, pause=2, waiting_for="the store's prune")
         new.await_finding(None)
 
-        old.host.start()
-        start_application(old).write("A stray write")
-        for shell in (old, new):
-            shell.await_finding(
-                "offsite-second-writer", seconds=720
-            )  # an idle service needs two looks, five minutes apart
+        if command == "protect":  # `backup/test_offsite.py` has the second writer of a cluster
+            return_the_old_machine(old, new)
 
 
 @contextmanager
@@ -196,6 +192,13 @@ def expire_backups(shell, store):
     assert "removed" in shell.haop("backup", "prune", "--yes"), shell.haop("backup", "list")
     copy_a_backup(shell)
     return names
+
+
+def return_the_old_machine(old, new):
+    old.host.start()
+    start_application(old).write("A stray write")
+    for shell in (old, new):
+        shell.await_finding("offsite-second-writer", seconds=720)  # an idle service needs two looks, five minutes apart
 
 
 def copy_a_backup(shell):

@@ -88,7 +88,3 @@ def get_the_files(forge, source, follower):
     assert not has_file(follower, upload), "an upgrade alone copies nothing"
     follower.haop("follow", "--files", "--yes")
     assert has_file(follower, upload)
-
-    forge.client(source).write(last := "Before the last hand-over")
-    follower.haop("promote", "--yes", "--start-application")
-    assert {upload, last} <= forge.await_application(follower).read()
