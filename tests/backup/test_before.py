@@ -29,8 +29,11 @@ from tests.backup.support import (
 )
 from tests.conftest import MAJORS, require
 from tests.support import Quiet
+from tests.tiers.versions import NEWEST
 
 PARAMETERS = {"max_prepared_transactions": "5", "autovacuum": "off"}
+# For cases that parse no further kind of WAL record. test_random_changes.py recovers before commits on each version.
+on_newest = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")
 
 
 @pytest.fixture(scope="module", params=MAJORS, ids="pg{}".format)
@@ -69,6 +72,7 @@ def checkpoints_blocked(cluster):
         support.run_shell_on_node(cluster, node, f"kill -CONT {pid}")
 
 
+@on_newest
 def test_commits_on_both_sides_of_a_backup(shared):
     expected, earlier = rows(shared), insert(shared, 20)
     backup = take_backup(shared)
@@ -78,6 +82,7 @@ def test_commits_on_both_sides_of_a_backup(shared):
     assert restored_rows(shared, Target(before=earlier)) == expected
 
 
+@on_newest
 def test_temporary_recovery_waits_for_the_archive_only_if_that_lacks_the_commit(shared, monkeypatch):
     expected, commit = rows(shared), insert(shared, 22)
     await_archived(shared)
@@ -144,6 +149,7 @@ def test_database_that_was_dropped_among_other_commits_is_whole(shared, owner, r
     assert "it ended while the database was being dropped" in again.remarks[0]
 
 
+@on_newest
 def test_copy_has_the_dropped_database(shared, haop):
     query(shared, "CREATE DATABASE quiet CONNECTION LIMIT 7")
     write(shared, 50, 50)
@@ -167,6 +173,7 @@ def test_table_that_a_prepared_transaction_dropped(shared, haop):
     assert (done.code, ".orders has 7 rows" in done.out) == (0, True), done
 
 
+@on_newest
 def test_commits_on_both_sides_of_a_promotion(shared, haop):
     expected, last = rows(shared), insert(shared, 60)
     assert run(haop, shared, "switchover").code == 0
@@ -179,6 +186,7 @@ def test_commits_on_both_sides_of_a_promotion(shared, haop):
     assert restored_rows(shared, Target(before=Commit(Lsn.parse(first), timeline))) == expected | {60}
 
 
+@on_newest
 def test_commit_that_a_restore_has_undone(shared, haop):
     switch_wal(shared)
     write(shared, 70, 70)
@@ -190,6 +198,7 @@ def test_commit_that_a_restore_has_undone(shared, haop):
     assert restored_rows(shared, Target(before=second)) == expected | {71}
 
 
+@on_newest
 def test_older_script_is_refused_until_up(shared, haop):
     files = applied.read_folder(shared.project.stack)
     older = {**files, "backup.sh": files["backup.sh"].replace(b"| records |", b"|")}

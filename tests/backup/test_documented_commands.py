@@ -32,7 +32,9 @@ ELSEWHERE = {
         "test_store_goes_from_protect_to_adopt_and_back"
     ),
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
-    f'haop copy ../rehearsal --offsite --to-time "{TIME}"': "test_copy_from_offsite_does_not_modify_the_store",
+    f'haop copy ../rehearsal --offsite --to-time "{TIME}"': (
+        "test_encrypted_store_gives_a_copy_and_a_restore_the_state_before_a_commit"
+    ),
     f'haop copy ../postgres15 --line 7461234567890123456 --postgres 15 --to-time "{TIME}"': (
         "test_both_histories_stay_restorable"
     ),

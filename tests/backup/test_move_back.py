@@ -88,6 +88,8 @@ AS_CLERK_ONLY = """
         END IF;
         RETURN 1;
     END $$"""
+# For cases whose kinds of objects the other cases restore on both versions.
+on_newest = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")
 
 
 @dataclass
@@ -226,6 +228,7 @@ def test_former_owner_gets_the_table_unless_the_loader_has_changed_it(shop: Data
     shop.sql("DROP FUNCTION public.as_clerk CASCADE; DROP TYPE public.span CASCADE")
 
 
+@on_newest
 def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) -> None:
     shop.sql("CREATE ROLE temp")
     replace(shop, role="postgres").create(
@@ -248,6 +251,7 @@ def test_objects_that_need_something_changed_or_gone_are_listed(shop: Database) 
     assert shop.sql("SELECT viewowner FROM pg_views WHERE viewname = 'used'") == [("postgres",)]
 
 
+@on_newest
 def test_policy_of_a_renamed_table_is_listed(shop: Database) -> None:
     shop.create(
         """
@@ -290,6 +294,7 @@ def test_failure_changes_nothing_and_violated_keys_are_named(shop: Database) -> 
     assert shop.dump() == before
 
 
+@on_newest
 def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database) -> None:
     shop.create("CREATE TABLE goods (id int PRIMARY KEY, price int); CREATE TABLE notes (good int REFERENCES goods)")
     for mistake, table, step, end in (
@@ -306,6 +311,7 @@ def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database)
         assert not re.search("not restored|SET SCHEMA", printed), printed
 
 
+@on_newest
 def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shared: Cluster) -> None:
     shop = new_database(shared, "reset", "shop")
     tables = "CREATE TABLE users (id int PRIMARY KEY); CREATE TABLE posts (author int REFERENCES users)"
@@ -319,6 +325,7 @@ def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shared: 
     assert "Run the same haop restore again" in shop.move_back(printed, code=1)
 
 
+@on_newest
 def test_move_by_hand_is_completed_without_stalling_writes(shop: Database) -> None:
     shop.create("CREATE TABLE teams (id serial PRIMARY KEY); CREATE TABLE players (team int REFERENCES teams)")
     before = shop.dump()

@@ -117,27 +117,6 @@ def store_path(cluster: Cluster) -> str:
     return offsite.store
 
 
-@pytest.mark.runtimes("compose")  # rclone has its own container
-def test_offsite_restore_after_loss_of_all_disks(shop: Cluster, store: Store, haop: Haop) -> None:
-    where = ("-C", str(shop.project.root))
-    start_offsite(haop, shop)
-    take_backup(shop)  # an incremental backup, so the restore also needs its parent
-    write(shop, 11, 20)
-    await_archived(shop)
-    assert sync_offsite(shop).offsite_synced_at
-    for name, content in store.contents(store_path(shop)).items():
-        assert "wal" not in name
-        assert not re.search(b"ledger|system_identifier", content)
-    assert haop(*where, "down", "--volumes", "--yes").code == 0
-    place = repository(shop)
-    shutil.rmtree(place)
-    place.mkdir()
-    done = haop(*where, "up", "--from-backup", "--yes")
-    again = Cluster.of(shop.project)
-    assert_outcome(done, again, backup_disk(again))
-    assert support.sql(again, support.primary_of(again), "SELECT count(*) FROM ledger", database="shop") == [(20,)]
-
-
 def test_restore_from_an_older_copy_of_the_repository_names_the_store(shop, haop, caplog):
     where, place = ("-C", str(shop.project.root)), repository(shop)
     start_offsite(haop, shop)
@@ -272,25 +251,6 @@ def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     assert rows(Cluster.of(shop.project)) == {*range(1, 21)}, done
 
 
-def test_second_offsite_writer_starts_a_new_line(shop, store, haop):
-    """Simulates a cloned virtual machine, which still has an earlier writer token."""
-    start_offsite(haop, shop)
-    sync_offsite(shop)
-    memory = repository(shop) / "offsite.line"
-    earlier = memory.read_text()
-    sync_offsite(shop)
-    shop.runtime.stop("offsite")
-    before = store.contents(store_path(shop))
-    memory.write_text(earlier)
-    write(shop, 11, 11)
-    switch_wal(shop)
-    sync_offsite(shop)
-    after = store.contents(store_path(shop))
-    assert {name: after[name] for name in before} == before
-    lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
-    assert [len(line["backups"]) for line in lines] == [1, 1]
-
-
 def assert_truncated_upload_is_repeated(cluster, store):
     before = store.contents(store_path(cluster))
     whole = max(before, key=lambda name: len(before[name]))
@@ -303,46 +263,30 @@ def assert_truncated_upload_is_repeated(cluster, store):
     assert len(after[whole]) > 0.9 * len(before[whole])
 
 
-def test_copy_from_offsite_does_not_modify_the_store(shop, store, haop):
+def test_encrypted_store_gives_a_copy_and_a_restore_the_state_before_a_commit(shop, store, haop):
+    where, place = ("-C", str(shop.project.root)), shop.project.root.with_name(f"before-{os.getpid()}")
     start_offsite(haop, shop)
     sync_offsite(shop)
     assert_truncated_upload_is_repeated(shop, store)
-    assert haop("-C", str(shop.project.root), "down").code == 0
-    before, place = store.contents(store_path(shop)), shop.project.root.with_name(f"rehearsal-{os.getpid()}")
-    done = haop("-C", str(shop.project.root), "copy", str(place), "--offsite", f"--first-port={support.free_ports(2)}")
-    with cleaned_up(place) as copy:
-        assert (done.code, rows(copy)) == (0, {*range(1, 11)}), done
-        assert store.contents(store_path(shop)) == before
-        files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
-        assert [path for path in files if KEY.encode() in path.read_bytes()] == []
-        assert not (copy.project.dot_haop / "fetched").exists()
-
-
-def test_offsite_store_restores_the_state_before_a_commit(shop, haop):
-    where, place = ("-C", str(shop.project.root)), shop.project.root.with_name(f"before-{os.getpid()}")
-    start_offsite(haop, shop)
+    take_backup(shop)  # an incremental backup, so the restores also need its parent
     first, last = (str(record_of(shop, f"DELETE FROM ledger WHERE id > {kept}").lsn) for kept in (5, 0))
     await_archived(shop)
     sync_offsite(shop)
     lose_all_disks(haop, shop)
+    stored = store.contents(store_path(shop))
+    for name, content in stored.items():
+        assert "wal" not in name
+        assert not re.search(b"ledger|system_identifier", content)
+
     done = haop(*where, "copy", str(place), "--offsite", "--before", last, f"--first-port={support.free_ports(2)}")
     with cleaned_up(place) as copy:
         assert (done.code, rows(copy)) == (0, {*range(1, 6)}), done
+        assert store.contents(store_path(shop)) == stored
+        files = [path for path in place.rglob("*") if path.is_file() and path.stat().st_size < 2**16]
+        assert [path for path in files if KEY.encode() in path.read_bytes()] == []
+        assert not (copy.project.dot_haop / "fetched").exists()
     done = haop(*where, "up", "--from-backup", "--before", first, "--yes")
     assert rows(Cluster.of(shop.project)) == {*range(1, 11)}, done
-
-
-def test_emptied_offsite_store_is_refilled_at_the_next_start(shop, store, haop):
-    start_offsite(haop, shop)
-    sync_offsite(shop)
-    store.bucket.object_versions.delete()
-    assert sync_offsite(shop).offsite_synced_at
-
-    def backups():
-        lines = json.loads(haop("-C", str(shop.project.root), "backup", "list", "--offsite", "--json").out)["lines"]
-        return [(line["line"], len(line["backups"])) for line in lines]
-
-    wait_until(lambda: backups() == [("original", 1)], deadline=120, pause=5, waiting_for="the next copy")
 
 
 def test_offsite_errors_are_reported_and_block_no_write(shop: Cluster, store: Store, haop: Haop) -> None:

@@ -254,17 +254,25 @@ def test_a_former_history_is_completed_and_expires(machine, store):
     assert [each.name for each in first.lines()] == [present.name]
 
 
-def test_a_clone_leaves_the_line_and_does_not_end_it(machine):
+def test_a_clone_leaves_the_line_and_does_not_end_it(machine, store):
     first, clone = machine().start(), machine("clone")
     shutil.copy(first.home / "offsite.line", clone.home)
     clone.start()
     first.put(f"wal/{segment(2)}.partial", wal(10))
     first.run('! copy_wal && test -f "$state/lost"')
-    first.start()
-    assert [(each.split, len(each.repository.segments)) for each in active_lineages(first.lines())] == [
-        (False, 1),
-        (True, 2),
-    ]
+    before = store.contents(f"{BUCKET}/shop")
+    lines = active_lineages(first.start().lines())
+    assert [(each.split, len(each.repository.segments)) for each in lines] == [(False, 1), (True, 2)]
+    assert [len(each.repository.backups) for each in lines] == [1, 1]
+    assert before.items() <= store.contents(f"{BUCKET}/shop").items()
+
+
+def test_emptied_store_is_refilled_at_the_next_start(machine, store):
+    first = machine().start()
+    store.bucket.object_versions.delete()
+    (line,) = first.start().lines()
+    assert (line.name, [each.id for each in line.repository.backups]) == ("original", [FIRST])
+    first.assert_wal_is_stored()
 
 
 def test_idle_clusters_notice_each_other_and_a_dead_key(machine, store):

@@ -40,7 +40,7 @@ def sign_up_until_stopped(cluster):
     return highest
 
 
-@pytest.mark.runtimes("local", "compose", "hosts")
+@pytest.mark.runtimes("local", "hosts")  # Compose has the engine of the first, and the job's container of the second
 def test_sequences_keep_their_highest_values_while_the_application_writes(runtime, haop):
     with archived(runtime, more="times = []\naccept_same_disk = true") as shop:
         where = ("-C", str(shop.project.root))

@@ -1,4 +1,4 @@
-"""The application comes back with its database."""
+"""The application comes back with its adopted database. The journeys also bring back a protected one."""
 
 import shutil
 from contextlib import contextmanager
@@ -11,12 +11,12 @@ from tests.lost_machine.machines import lost_stack, restore
 pytestmark = pytest.mark.timeout(1200)
 
 
-@pytest.fixture(scope="module", params=["protect", "adopt"])
-def lost(request):
+@pytest.fixture(scope="module")
+def lost():
     def change(stack):
         add_application(stack)
         fill(uploads(stack))
-        stack.haop(request.param, "db", "--backup-files", "--yes")
+        stack.haop("adopt", "db", "--backup-files", "--yes")
         write(uploads(stack) / "early.png", "early")
         stack.write()
         stack.before_deployment = stack.sql("SELECT pg_current_wal_insert_lsn()")
@@ -25,7 +25,7 @@ def lost(request):
         write(stack.folder / "src/manage.py", "version 2")
         stack.uploads = described(uploads(stack))
 
-    with lost_stack([request.param], change) as made:
+    with lost_stack(["adopt"], change) as made:
         yield made
 
 

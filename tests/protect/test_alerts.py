@@ -98,7 +98,8 @@ def replace_data(stack, inbox):
 
 
 def test_guard_sends_test_message_heartbeat_and_metrics(stack, inbox, receiver, metrics_port):
-    stack.haop("notify", "test")
+    assert "warning" not in stack.haop("notify", "test")
+    assert any(stack.project.name in title for title in receiver.titles())
     inbox.next("^a test$")
     wait_until(lambda: receiver.beats, deadline=90, waiting_for="a heartbeat")
     await_page(f"http://127.0.0.1:{metrics_port}/metrics", "haop_observed 1.0")
@@ -135,7 +136,7 @@ def test_planned_work_sends_nothing(stack, inbox):
 def test_other_data_are_one_alert_until_a_restore(stack, inbox):
     stack.sql("CREATE TABLE kept AS SELECT 7 AS number")
     replace_data(stack, inbox)
-    inbox.assert_silence()
+    assert "other-data" in stack.problems(3)
     stack.docker("restart", stack.container, stack.guard)
     inbox.assert_silence()
     stack.haop("restore", "--latest", "--yes")

@@ -14,7 +14,6 @@ from haop.postgres.roles import password_matches
 from haop.project import load
 from tests import support
 from tests.cli.test_watch import Terminal
-from tests.monitoring.receiver import Receiver
 from tests.protect.stack import DATA, plain
 
 pytestmark = pytest.mark.timeout(900)
@@ -77,22 +76,6 @@ def test_watch_shows_the_log_of_the_container(stack):
     finally:
         terminal.press("q")
     assert terminal.process.wait(60) == 0
-
-
-def test_notify_test_reaches_the_address(stack):
-    env, config = stack.project / ".env", stack.project / "haop.toml"
-    before = {path: path.read_text() for path in (env, config)}
-    try:
-        with Receiver().running() as receiver:
-            env.write_text(f"{before[env]}\nNOTIFY_URLS={receiver.url}\n")
-            config.write_text(f"{before[config]}\n[notify]\n")
-            stack.haop("up", "--yes")
-            assert "warning" not in stack.haop("notify", "test")
-            assert any(stack.project.name in title for title in receiver.titles())
-    finally:
-        for path, text in before.items():
-            path.write_text(text)
-        stack.haop("up", "--yes")
 
 
 def test_metrics_have_no_error_for_the_rules_of_the_official_image(stack):
