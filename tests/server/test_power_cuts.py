@@ -4,6 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from haop.runtimes.compose.spare_ports import FIRST_PORT
 from tests.server.owner import ADOPT, CLUSTER, CONFIG, eventually
 
 pytestmark = pytest.mark.timeout(1800)
@@ -34,7 +35,7 @@ def test_up(owner):
 
 
 def test_failover(owner):
-    assert_port_that_docker_keeps_is_named(owner)
+    assert_node_avoids_the_port_that_docker_keeps(owner)
 
     # Only a command has failure points. The guard is back after the boot, and finds what its own failover would leave.
     owner.run(f"docker pause {CLUSTER}-guard-1 && docker kill {CLUSTER}-db1-1")
@@ -50,23 +51,18 @@ def test_failover(owner):
     assert owner.primary() == "db1"
 
 
-def assert_port_that_docker_keeps_is_named(owner):
+def assert_node_avoids_the_port_that_docker_keeps(owner):
     """A cut at one instant of a container's start leaves its port with Docker, which may forward it to another node.
 
     No failure point is at that instant, so systemd forwards the port.
     """
-    proxy = (
-        "--socket-property=ListenStream=127.0.0.1:5433",
-        "/usr/lib/systemd/systemd-socket-proxyd",
-        "127.0.0.1:5432",
-    )
-    with owner.alert("db2 does not answer: its port leads to db1"):
-        owner.run(f"haop guard pause && docker pause {CLUSTER}-notify-1 && docker kill {CLUSTER}-db2-1")
-        owner.server.run("systemd-run", "--unit=kept", *proxy)
-        owner.run(f"haop guard resume && docker unpause {CLUSTER}-notify-1")
-    assert "restart Docker" in owner.problems()[0]["hint"]
-    owner.server.run("systemctl", "stop", "kept.socket", "kept.service")
+    first, second = (f"127.0.0.1:{FIRST_PORT + number}" for number in range(2))
+    proxy = (f"--socket-property=ListenStream={second}", "/usr/lib/systemd/systemd-socket-proxyd", first)
+    owner.run(f"haop guard pause && docker pause {CLUSTER}-notify-1 && docker kill {CLUSTER}-db2-1")
+    owner.server.run("systemd-run", "--unit=kept", *proxy)
+    owner.run(f"haop guard resume && docker unpause {CLUSTER}-notify-1")
     owner.check()
+    assert f"because {FIRST_PORT + 1} was taken" in " ".join(owner.run("haop status").split())
     assert "more than one node" not in "".join(owner.alerts())
 
 
