@@ -156,11 +156,14 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
     answer_seconds = ANSWER_SECONDS
 
     def wait(self, gen: PQGen[T], interval: float = 0.1, timeout: float | None = None) -> T:
+        seconds = self.answer_seconds if timeout is None else timeout
         try:
-            return super().wait(gen, interval, timeout=self.answer_seconds if timeout is None else timeout)
+            return super().wait(gen, interval, timeout=seconds)
         except psycopg.OperationalError as error:
             if not error.sqlstate:  # no response; an error that the server sent leaves the connection open
                 self.pgconn.finish()
+                if "timeout expired" in str(error):  # the driver's message lacks the time
+                    error.args = (f"no answer within {seconds:g} s",)
             raise
 
     def accept_any_bytes(self) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
+from haop.model.status import NoAnswer
 from haop.postgres import connection
 from tests import support
 
@@ -85,3 +86,13 @@ def test_stale_spare_session_is_not_used(shared: Cluster, monkeypatch: pytest.Mo
         monkeypatch.setattr(connection, "_SPARE_SECONDS", 0.0)
     with members.sessions.reusing():
         assert backend(shared) != spare
+
+
+def test_statement_without_an_answer_names_the_limit_of_its_session(shared: Cluster) -> None:
+    server = shared.runtime.endpoint("db1"), shared.accounts.admin
+    with (
+        pytest.raises(connection.Unanswered, match=r"no answer within 0\.3 s") as failure,
+        connection.connected(*server, answer_seconds=0.3) as session,
+    ):
+        session.execute("SELECT pg_sleep(5)")
+    assert failure.value.kind is NoAnswer.SILENT
