@@ -441,11 +441,13 @@ def print_logs(cluster: Cluster) -> None:
         print(f"--- {name}", *earlier, "...", *lines[-40:], sep="\n")
 
 
-def sql(cluster: Cluster, node: str, statement: str, *, database: str = "postgres") -> list[tuple[object, ...]]:
+def sql(
+    cluster: Cluster, node: str, statement: str, *, database: str = "postgres", answer_seconds: float = 30
+) -> list[tuple[object, ...]]:
     """Run a statement on a node as haop's superuser; the rows, if it has any."""
     admin = cluster.accounts.admin
     login = Login(user=admin.user, password=admin.password, database=database, ca=admin.ca)
-    with connected(cluster.runtime.endpoint(node), login, answer_seconds=30) as connection:
+    with connected(cluster.runtime.endpoint(node), login, answer_seconds=answer_seconds) as connection:
         cursor = connection.execute(statement.encode())
         return cursor.fetchall() if cursor.description is not None else []  # a row may have no columns
 

@@ -218,7 +218,8 @@ def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
         return support.sql(shop, primary, "SHOW synchronous_standby_names") == [("ANY 1 (*)",)]
 
     def waiting_write(pool, table):
-        write = pool.submit(support.sql, shop, primary, f"CREATE TABLE {table} AS SELECT 1")
+        """The write waits for as long as `haop up` runs, so its time limit begins with `result`."""
+        write = pool.submit(support.sql, shop, primary, f"CREATE TABLE {table} AS SELECT 1", answer_seconds=600)
         waits = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
         wait_until(lambda: support.sql(shop, primary, waits), deadline=30, waiting_for="the commit to wait")
         return write
@@ -232,14 +233,14 @@ def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
         assert "commits are blocked" in findings_by_code(strict)["sync-unsatisfied"].message
 
         dynamic_configuration.converge(shop.engine, primary)
-        write.result()
+        write.result(timeout=30)
         assert "on the primary only" in findings_by_code(shop)["sync-unsatisfied"].message
 
         dynamic_configuration.converge(strict.engine, primary)
         write = waiting_write(pool, "two_copies")
         done = command("up", "--yes")
         assert done.code == 0, done.out + done.err
-        write.result()
+        write.result(timeout=30)
 
         for node in shop.engine.observe().standbys:
             shop.runtime.kill(node.name)
@@ -249,7 +250,7 @@ def test_without_standbys_commits_block_only_with_sync_strict(shop, command):
         wait_until(lambda: shop.engine.observe().primary, deadline=90, waiting_for="the primary to start again")
         write = waiting_write(pool, "after_a_restart")
         assert command("up", "--yes").code == 0
-        write.result()
+        write.result(timeout=30)
     assert command("up", "--yes").code == 0
 
 
