@@ -12,7 +12,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
-from haop.project import guard_hold
+from haop.project import applied, guard_hold
 from haop.project.placement import PlacementFailed
 from haop.state.core.configuration import Placement
 from haop.system import pids
@@ -50,7 +50,7 @@ class GuardFeature(Feature):
         if cluster.deployment.has_service_network:
             service.remove_unwanted(cluster)
         if project.spec.guard_is_service:
-            own_container.note_in_effect(project)
+            own_container.note_in_effect(project, applied.version(project))
         guard = process.running_guard(project)
         is_working = guard is not None and process.works(project, guard)
         if cluster.guarded != is_working or not process.is_current(project, guard):

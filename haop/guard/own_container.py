@@ -42,8 +42,8 @@ def is_in_effect(project: Project) -> bool:
     return version is not None and version == applied.version(project)
 
 
-def note_in_effect(project: Project) -> None:
-    VERSION_IN_EFFECT.write(project, applied.version(project) or "")
+def note_in_effect(project: Project, version: str | None) -> None:
+    VERSION_IN_EFFECT.write(project, version or "")
 
 
 def bring_into_effect(cluster: Cluster) -> None:
@@ -54,4 +54,4 @@ def bring_into_effect(cluster: Cluster) -> None:
         if cluster.runtime.needs_restart_for_secrets(service):
             cluster.runtime.stop(service.name)
             cluster.runtime.start(service)
-    note_in_effect(cluster.project)
+    note_in_effect(cluster.project, cluster.project.applied_version)  # a newer version may be applied by this time

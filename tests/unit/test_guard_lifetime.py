@@ -4,7 +4,7 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from haop.guard import lifetime, loop
+from haop.guard import lifetime, loop, own_container
 
 
 def test_guard_does_not_act_by_a_replaced_configuration(tmp_path, monkeypatch):
@@ -25,3 +25,22 @@ def test_guard_does_not_act_by_a_replaced_configuration(tmp_path, monkeypatch):
     loop.Guard._attempt(guard, "sync", action)
     assert action.call_count == 1
     guard._actions.report_problem.assert_not_called()
+
+
+def test_configuration_that_arrives_during_the_action_stays_pending(tmp_path, monkeypatch):
+    """`docker compose up` does not wait for the guard, whose successor must then set the newer passwords."""
+    record = {}
+    monkeypatch.setattr(own_container, "VERSION_IN_EFFECT", Mock(read=record.get, write=record.__setitem__))
+    (link := tmp_path / "applied").symlink_to("first")
+    cluster = Mock(project=Mock(applied=link, applied_version="first"))
+    cluster.project.spec.sidecars = ()
+    own_container.bring_into_effect(cluster)
+    assert own_container.is_in_effect(cluster.project)
+
+    def publish():
+        link.unlink()
+        link.symlink_to("second")
+
+    cluster.engine.guard_operations.adopt_configuration = publish
+    own_container.bring_into_effect(cluster)
+    assert not own_container.is_in_effect(cluster.project)
