@@ -138,13 +138,14 @@ class BackupFeature(Feature):
                 f'under [backup]: second_host = "{other}"',
             )
         if (offsite := spec.sidecars.get(Offsite.name)) and not (offsite.include_configuration or spec.hosts):
+            # Without a hint, which would change the exit code of `haop status --strict`.
             yield Finding(
                 code="offsite-data-only",
                 severity=Severity.INFO,
                 node=Offsite.name,
                 message="after a lost machine the offsite store gives the data, but not haop.toml, .env and the "
-                "certificates; to store them too, encrypted, set include_configuration = true under [offsite]",
-                hint=Hint("edit haop.toml, then: haop up", "up"),
+                "certificates; to store them too, encrypted, set include_configuration = true under [offsite], "
+                "and run haop up",
             )
         for name, archive in found.items():
             if cluster.runtime.state(name).state is State.RUNNING:

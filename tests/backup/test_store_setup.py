@@ -1,5 +1,6 @@
 """`--offsite` of init, protect and adopt, and the recovery file."""
 
+import json
 import shutil
 
 import pytest
@@ -83,7 +84,8 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
         (root / "haop.toml").write_text(config.replace(URL, f"{URL}2"))
         haop("-C", "shop", "up", "--yes")
         assert "new recovery file" in caplog.text
-        assert "offsite-data-only" in haop("-C", "shop", "status", "--json").out
+        found = {each["code"]: each for each in json.loads(haop("-C", "shop", "status", "--json").out)["findings"]}
+        assert not found["offsite-data-only"]["hint"]  # a hint would fail `haop status --strict`
         assert recovery_file.read(file) == kept | {"OFFSITE_STORE": f"{URL}2"}
         assert [*map(recovery_file.read, root.glob(".haop/former-stores/*"))] == [kept]
 
