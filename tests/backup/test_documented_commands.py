@@ -26,7 +26,7 @@ PAGES = ("backups.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
 COMMIT, SQL_FILE = "0/7A3F120", ".haop/restores/restored_20260131_141500.sql"
 ROWS_COMMIT, CONFLICTS = "0/7B90D48", "TABLE restored_20260131_141500.customers_conflicts"
-# These need a bucket or an upgrade. Each has its test in this folder.
+# These need a bucket, a move or an upgrade. Each has the test that is named here.
 ELSEWHERE = {
     "haop protect db --backup /mnt/backups/shop --offsite s3://shop-backups/shop": (
         "test_store_goes_from_protect_to_adopt_and_back"
@@ -34,6 +34,9 @@ ELSEWHERE = {
     "haop backup list --offsite": "test_offsite_pitr_reads_object_versions_of_emptied_bucket",
     f'haop copy ../rehearsal --offsite --to-time "{TIME}"': (
         "test_encrypted_store_gives_a_copy_and_a_restore_the_state_before_a_commit"
+    ),
+    f'haop copy ~/before-move --first-port {PORT} --to-time "{TIME}"': (
+        "test_moved_application_keeps_its_database_and_its_snapshots"
     ),
     f'haop copy ../postgres15 --line 7461234567890123456 --postgres 15 --to-time "{TIME}"': (
         "test_both_histories_stay_restorable"

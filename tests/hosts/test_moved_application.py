@@ -4,6 +4,7 @@ Its files are backed up throughout.
 """
 
 import json
+import os
 import re
 import socket
 import time
@@ -18,6 +19,7 @@ from haop.project import guard_hold, locks, toml_text
 from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.system.waiting import wait_until
 from tests import support
+from tests.backup.support import cleaned_up
 from tests.compose.application import Stack
 from tests.compose.stacks import docker
 from tests.compose.test_adopt_routines import ROWS, SHOP, findings, succeed
@@ -40,8 +42,10 @@ def test_moved_application_keeps_its_database_and_its_snapshots(haop, folder, mo
         config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
         succeed(haop, "up", "--yes")
         (folder / STATE / "uploads/first").write_text("before the move")
+        stack.sql("CREATE TABLE drafts AS SELECT 'before the move' AS text")
         succeed(haop, "restore-point", "adopted")
         before_move = datetime.now().astimezone().isoformat()
+        stack.sql("DROP TABLE drafts")
         commit(folder, "adopted")
         old, root = stack.cluster, folder / f"{stack.project.name}-moved"
         assert dry_run(haop, old, str(root), "--host", this_host())[:2] == ["give", "copy"]
@@ -52,6 +56,7 @@ def test_moved_application_keeps_its_database_and_its_snapshots(haop, folder, mo
             assert f"stay on this machine, and so do their snapshots, in {disk / 'backups'};" in said
             assert_snapshots_go_on(haop, stack, before_move)
             assert (timers(stack), StatusStore.of(new.project).read().problems) == ([f"{root.name}-file-timer"], {})
+            copy_from_before_the_move(haop, old, before_move)
             commit(folder, "moved")
             miss_the_service(haop, stack, monkeypatch)
             lose_files(haop, stack, root)
@@ -97,6 +102,17 @@ def assert_snapshots_go_on(haop, stack, before_move):
     for path in (f"{STATE}/postgres", stack.project.name, f"{stack.project.name}-moved"):
         done = haop("restore", "--path", str(stack.folder / path), "--latest")
         assert (done.code, "has no such path" in " ".join(done.err.split())) == (2, True), done
+
+
+def copy_from_before_the_move(haop, old, before_move):
+    with support.folder() as home:
+        place, port = home / f"before-move-{os.getpid()}", str(support.free_ports(2))
+        done = haop("-C", str(old.project.root), "copy", str(place), "--first-port", port, "--to-time", before_move)
+        assert place.exists(), done
+        with cleaned_up(place) as copy:
+            assert done.code == 0, done
+            drafts = support.sql(copy, support.primary_of(copy), "TABLE public.drafts", database="shop")
+            assert drafts == [("before the move",)]
 
 
 def assert_same_refusal(haop, target, reason):
