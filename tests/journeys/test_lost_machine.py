@@ -26,16 +26,16 @@ CONFIG, ENV, RECOVERY_FILE = f"{CLUSTER}/haop.toml", f"{CLUSTER}/.env", f"{CLUST
 FIRST_PASSWORD, SECOND_PASSWORD, MONITOR_PASSWORD = "of-the-database", "the-second-one", "the-second-one-of-the-monitor"
 
 
-@pytest.mark.parametrize(("command", "server"), [("adopt", stores.seaweedfs), ("protect", stores.sftp)])
-def test_recovery_file_brings_the_application_back(folder, command, server):
+def test_recovery_file_brings_the_application_back(folder):
+    """The stack is adopted, and its store is SFTP. `test_whole_application.py` has a protected stack, and S3."""
     with (
         two_users() as (old, new),
-        server(folder, old.host.gateway) as store,
+        stores.sftp(folder, old.host.gateway) as store,
         Receiver(old.host.gateway).running() as receiver,
     ):
         kept = install(old)
-        kept[RECOVERY_FILE] = set_up(old, command, store, receiver)
-        change_passwords_and_a_setting(old, command)
+        kept[RECOVERY_FILE] = set_up(old, store, receiver)
+        change_passwords_and_a_setting(old)
         kept[".env"] = old.file(".env").read_text()
         ages = write_until_the_power_fails(old)
 
@@ -58,8 +58,7 @@ def test_recovery_file_brings_the_application_back(folder, command, server):
         wait_until(lambda: rehearsed - store.objects().keys(), deadline=150, pause=2, waiting_for="the store's prune")
         new.await_finding(None)
 
-        if command == "protect":  # `backup/test_offsite.py` has the second writer of a cluster
-            return_the_old_machine(old, new)
+        return_the_old_machine(old, new)
 
 
 @contextmanager
@@ -100,11 +99,11 @@ def start_application(shell):
     return client
 
 
-def set_up(shell, command, store, receiver):
+def set_up(shell, store, receiver):
     """Turn on the offsite copy and the heartbeat, and return the text of the recovery file."""
     variables = (f"{name}={value}" for name, value in store.variables.items())
     options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url)
-    done = shell.attempt(*variables, shell.python, "-m", "haop", command, "db", *options)
+    done = shell.attempt(*variables, shell.python, "-m", "haop", "adopt", "db", *options)
     print(said := done.stderr + done.stdout)
     assert done.returncode == 0
     assert RECOVERY_FILE in said
@@ -117,21 +116,15 @@ def set_up(shell, command, store, receiver):
     return text
 
 
-def change_passwords_and_a_setting(shell, command):
+def change_passwords_and_a_setting(shell):
     sql(shell, f"ALTER ROLE miniflux PASSWORD '{SECOND_PASSWORD}'")
     shell.edit(".env", FIRST_PASSWORD, SECOND_PASSWORD)
-    first = newest_backup(shell)
-    if command == "protect":
-        sql(shell, "ALTER SYSTEM SET max_connections = 170")
-    else:
-        shell.edit(CONFIG, r"^(max_connections = .*\n)|\Z", "")
-        shell.edit(CONFIG, r"^(# )?\[postgres.parameters].*", "[postgres.parameters]\nmax_connections = 170")
+    shell.edit(CONFIG, r"^(max_connections = .*\n)|\Z", "")
+    shell.edit(CONFIG, r"^(# )?\[postgres.parameters].*", "[postgres.parameters]\nmax_connections = 170")
     start_application(shell)  # the new password recreates the containers
     shell.edit(ENV, r"^MONITOR_PASSWORD=.*", f"MONITOR_PASSWORD={MONITOR_PASSWORD}")
     shell.haop("up", "--yes")
     assert sql(shell, "SHOW max_connections") == "170"
-    if command == "protect":  # the service takes a backup by itself, because no WAL has the setting
-        wait_until(lambda: copied_backup(shell) > first, deadline=300, pause=1, waiting_for="the setting's backup")
 
 
 def newest_backup(shell):
