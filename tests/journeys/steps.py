@@ -1,4 +1,4 @@
-"""The steps with which stories begin."""
+"""The steps that stories share."""
 
 from tests.journeys.check import Expected
 from tests.journeys.journey import Journey
@@ -20,3 +20,16 @@ def turn_on_backups_and_alerts(journey: Journey) -> None:
         machine.append(env, f'NOTIFY_URLS="{journey.check.receiver.url}"')
         machine.run("haop up")
         machine.run("haop backup")
+
+
+def fail_over(journey: Journey) -> None:
+    with journey.step("failover", then=PROTECTED):
+        journey.machine.run(f"docker kill {journey.cluster}-db1-1")
+        journey.await_message("db2 is the primary now")
+    assert journey.primary() == "db2"
+
+
+def back_up(journey: Journey) -> None:
+    """The check proves only the stream of WAL. A base backup logs in anew, to another primary, with new passwords."""
+    with journey.step("backup", then=PROTECTED):
+        journey.machine.run("haop backup")

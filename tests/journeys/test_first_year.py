@@ -9,25 +9,10 @@ from tests.conftest import require_compose
 from tests.journeys.alpine import on_alpine
 from tests.journeys.check import Expected
 from tests.journeys.journey import COMPOSE_FILE, with_miniflux
-from tests.journeys.steps import PROTECTED, adopt, turn_on_backups_and_alerts
+from tests.journeys.steps import PROTECTED, adopt, back_up, fail_over, turn_on_backups_and_alerts
 
 # A single container again: no backups, no alerts, and `haop status` finds no project.
 WITHOUT_HAOP = Expected(backups=False, alerts=False, status=2, findings=set())
-
-
-@pytest.mark.timeout(900)
-def test_first_year(folder):
-    """Take the steps that use the changed passwords. The year on Alpine also has the others."""
-    require_compose()
-    with with_miniflux(folder) as journey:
-        adopt(journey)
-        turn_on_backups_and_alerts(journey)
-        change_passwords(journey)
-        fail_over(journey)
-        take_the_stack_down_and_up(journey)
-        reboot(journey)
-        back_up(journey)
-        undo(journey)
 
 
 @pytest.mark.timeout(900)
@@ -56,13 +41,6 @@ def live_a_year(journey):
     undo(journey)
 
 
-def fail_over(journey):
-    with journey.step("failover", then=PROTECTED):
-        journey.machine.run(f"docker kill {journey.cluster}-db1-1")
-        journey.await_message("db2 is the primary now")
-    assert journey.primary() == "db2"
-
-
 def restore_a_table(journey):
     run = journey.machine.run
     with journey.step("restore", then=PROTECTED):
@@ -72,18 +50,6 @@ def restore_a_table(journey):
         (schema,) = set(re.findall(r"restored_\w+", printed))
         run(f"haop psql -- -c 'INSERT INTO categories SELECT * FROM {schema}.categories ON CONFLICT DO NOTHING'")
         run(f"haop psql -- -c 'DROP SCHEMA {schema} CASCADE'")
-
-
-def change_passwords(journey):
-    machine, env = journey.machine, f"{journey.cluster}/.env"
-    with journey.step("change of passwords", then=PROTECTED):
-        for key, old in re.findall(r"(?m)^(\w+_PASSWORD)=(.*)", machine.read(env)):
-            machine.replace(env, f"{key}={old}", f"{key}=new-{key.lower()}")
-        machine.run("haop up")
-        machine.replace(COMPOSE_FILE, "miniflux:of-the-database@", "miniflux:new-database_password@")
-        machine.run("docker compose up --detach")
-    with_old = machine.attempt("docker compose exec -T db psql postgres://miniflux:of-the-database@db -c ''")
-    assert "password authentication failed" in with_old.stderr
 
 
 def change_the_unknown_password(journey):
@@ -120,12 +86,6 @@ def reboot(journey):
     with journey.step("reboot", then=PROTECTED):
         journey.machine.reboot()
     assert journey.primary() == "db2"
-
-
-def back_up(journey):
-    """The check proves only the stream of WAL. A base backup logs in anew, to another primary, with new passwords."""
-    with journey.step("backup", then=PROTECTED):
-        journey.machine.run("haop backup")
 
 
 def bring_back_a_dropped_table(journey):
