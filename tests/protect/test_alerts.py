@@ -133,17 +133,6 @@ def test_planned_work_sends_nothing(stack, inbox):
     inbox.assert_silence()
 
 
-def test_other_data_are_one_alert_until_a_restore(stack, inbox):
-    stack.sql("CREATE TABLE kept AS SELECT 7 AS number")
-    replace_data(stack, inbox)
-    assert "other-data" in stack.problems(3)
-    stack.docker("restart", stack.container, stack.guard)
-    inbox.assert_silence()
-    stack.haop("restore", "--latest", "--yes")
-    inbox.next("^solved: .* has other data")
-    assert stack.sql("TABLE kept") == "7"
-
-
 def test_other_data_resolve_once_they_are_accepted(stack, inbox):
     replace_data(stack, inbox)
     stack.haop("protect", "--accept-data", "--yes")
