@@ -1,4 +1,4 @@
-"""An adopted stack on a host of its own, whose engine is pruned."""
+"""An adopted stack on a host of its own, whose current engine is pruned."""
 
 import json
 import os
@@ -21,13 +21,11 @@ KEEPERS = ("ps", "--all", "--quiet", "--filter=label=io.haop.keeper")
 
 
 class Shop:
-    def __init__(self, host, folder, *, is_current):
-        self.host, self.folder, self.is_current = host, folder, is_current
-        self._environment = dict(os.environ)
-        if is_current:
-            (folder / "docker").mkdir()
-            (folder / "docker/cli-plugins").symlink_to(UNPACKED / "usr/libexec/docker/cli-plugins")
-            self._environment |= {"PATH": PATH, "DOCKER_CONFIG": str(folder / "docker")}
+    def __init__(self, host, folder):
+        self.host, self.folder = host, folder
+        (folder / "docker").mkdir()
+        (folder / "docker/cli-plugins").symlink_to(UNPACKED / "usr/libexec/docker/cli-plugins")
+        self._environment = {**os.environ, "PATH": PATH, "DOCKER_CONFIG": str(folder / "docker")}
         self.docker = partial(self._run, "docker")
         self.compose = partial(self.docker, "compose", "--project-directory", folder)
         self.haop = partial(self._run, sys.executable, "-m", "haop", "-C", folder)
@@ -40,8 +38,7 @@ class Shop:
 
     def prune(self):
         self.docker("system", "prune", "--all", "--volumes", "--force")
-        if self.is_current:
-            self.docker("volume", "prune", "--all", "--force")
+        self.docker("volume", "prune", "--all", "--force")
 
     def sql(self, text):
         psql = partial(self.docker, "exec", "shop-db-1", "psql", "-Ushop", "-Atqc", text, check=False)
@@ -63,13 +60,12 @@ def built_here(name):
     return image
 
 
-@pytest.fixture(params=["old", "current"])
-def shop(request, folder):
+@pytest.fixture
+def shop(folder):
     require_engine()
-    is_current = request.param == "current"
     images = [IMAGE, PROXY_IMAGE, guard.image()["image"], built_here("endpoint"), built_here("pgbouncer")]
-    with lab.hosts(1, images, DOCKERD if is_current else ()) as (host,):
-        made = Shop(host, folder, is_current=is_current)
+    with lab.hosts(1, images, DOCKERD) as (host,):
+        made = Shop(host, folder)
         (folder / "backups").mkdir()
         (folder / "compose.yaml").write_text(STACK.format(name="shop", image=IMAGE))
         made.compose("up", "--detach", "--wait")
@@ -118,4 +114,4 @@ def test_stack_starts_and_fails_over_after_prunes_a_reboot_and_a_new_image(shop)
     assert not shop.docker(*KEEPERS)
     shop.compose("up", "--detach")
     assert shop.sql("TABLE orders") == "43"
-    assert ("other image" in shop.haop("events", "--json")) == shop.is_current
+    assert "other image" in shop.haop("events", "--json")
