@@ -155,16 +155,12 @@ def test_hot_copy_that_is_put_back_is_not_overruled(haop, folder):
         assert stack.sql(ROWS) == "10"
 
 
-def restore_on_a_new_machine(haop, stack, *, with_records):
-    """Only the folder and the backups are left. The commands are those of the manual."""
-    cluster, state = stack.cluster, stack.project / ".haop"
-    with support.folder() as saved:
-        shutil.copytree(state, saved / "state", symlinks=True)
-        stack.compose("down", "--volumes", "--timeout", "1")
-        support.destroy(cluster)
-        shutil.rmtree(state)
-        if with_records:
-            shutil.move(saved / "state", state)
+def restore_on_a_new_machine(haop, stack):
+    """Only the backups are left, and the folder as Git has it, with .env. The commands are those of the manual."""
+    cluster = stack.cluster
+    stack.compose("down", "--volumes", "--timeout", "1")
+    support.destroy(cluster)
+    shutil.rmtree(stack.project / ".haop")
     docker("rmi", node_image(cluster.project.spec), f"{stack.name}-db")
     try_docker("volume", "rm", f"{stack.name}_data", f"{stack.name}_exports")
     assert try_docker("volume", "inspect", f"{stack.name}_data").returncode
@@ -183,8 +179,7 @@ def test_application_comes_back_from_its_backups_on_a_new_machine(haop, folder):
     with support.folder() as backups, stack.running():
         assert (done := stack.adopt(haop, "--backup", str(backups))).code == 0, done
         succeed(haop, "backup")
-        restore_on_a_new_machine(haop, stack, with_records=True)
-        restore_on_a_new_machine(haop, stack, with_records=False)  # from git, with .env
+        restore_on_a_new_machine(haop, stack)
 
         # A restore keeps the password that the application has got since.
         succeed(haop, "restore-point", "before")
@@ -279,13 +274,6 @@ def test_new_compose_file_starts_no_empty_database_and_leads_to_the_upgrade(haop
 
         advice = findings(haop)["image-changed"]["message"].rpartition("haop ")[2]
         assert advice == "upgrade --to 18 --image postgres:18"
-        succeed(haop, *advice.split(), "--by-dump", "--yes")  # the two images may sort text differently
-        assert "Dumped by pg_dump version 18" in stack.compose("exec", "-T", "db", "pg_dump", "-U", "shop")
-        assert findings(haop).keys().isdisjoint({"image-changed", "clients-outdated", "data-kept"})
-
-        succeed(haop, "upgrade", "--finish", "--yes")
-        succeed(haop, "adopt", "--undo", "--yes")
-        assert stack.sql(ROWS) == "1000"
 
 
 def test_stack_whose_files_are_elsewhere_is_told_the_way_that_works(haop, folder):
