@@ -71,13 +71,13 @@ class Shop:
 def shop():
     require_compose()
     with support.folder() as folder, Receiver().running() as receiver:
-        stack = Stack(folder, 17, f"{SHOP[0]}, TZ: UTC, GONE: soon", SHOP[1])
+        stack = Stack(folder, 17, f"{SHOP[0]}, TZ: UTC, GONE: hidden-for-now", SHOP[1])
         (folder / "my.conf").write_text("listen_addresses = '*'\nlock_timeout = 60000\nmin_wal_size = 80MB\n")
         stack.edit(COMMAND, "command: postgres -c work_mem=8192 -c config_file=/etc/my.conf\n    mem_limit: 512m")
         stack.edit('volumes: ["data:', 'volumes: ["./my.conf:/etc/my.conf:ro", "data:')
         with stack.running():
             made = Shop(stack, receiver)
-            made.script(f"adopt db --yes --first-port {support.free_ports(2)}")
+            assert "hidden-for-now" not in made.script(f"adopt db --yes --json --first-port {support.free_ports(2)}")
             made.toml.write_text(f"{made.toml.read_text()}\n[notify]\n")
             with (stack.project / ".env").open("a") as env:
                 env.write(f'NOTIFY_URLS="{receiver.url}"\n')
@@ -105,7 +105,7 @@ def test_edits_are_named_sent_once_and_carried_only_with_the_flag(shop):
     stack.edit("mem_limit: 512m", "mem_limit: 1g")
     stack.edit("-c config_file", "-c max_connections=150 -c config_file")
     stack.edit('volumes: ["./my.conf', 'volumes: ["./import:/import:ro", "./my.conf')
-    stack.edit("GONE: soon", "TOKEN: top-$$ecret")
+    stack.edit("GONE: hidden-for-now", "TOKEN: top-$$ecret")
     shop.add("shm_size: 300m", "extra_hosts: ['erp.invalid:127.0.0.1']", "ulimits: {nofile: 4000}")
     shop.deploy()
     note = shop.notes()["service-edited"]
@@ -130,6 +130,7 @@ def test_edits_are_named_sent_once_and_carried_only_with_the_flag(shop):
     assert stack.await_sql("SHOW max_connections") == "162"
     assert stack.sql("SELECT pg_read_file('/import/rows')") == "7"
     assert variables(stack) == "top-$ecret"
+    assert "$ecret" not in docker("inspect", f"{stack.name}-ha-db1-1")
     assert len(shop.await_message("edits of db")) == 1
 
     stack.edit("top-$$ecret", "another")  # alone, a variable restarts the nodes too
