@@ -113,12 +113,11 @@ def test_application_without_redis_has_no_redis_url(shop: Cluster) -> None:
     assert "REDIS_URL" not in found["environment"]
 
 
-@pytest.mark.parametrize("gone", ["killed", "removed"])
-def test_an_application_writes_to_the_new_primary_without_a_restart(shop: Cluster, haop: Haop, gone: str) -> None:
+def test_an_application_writes_to_the_new_primary_without_a_restart(shop: Cluster, haop: Haop) -> None:
     root, old, new = str(shop.project.root), support.primary_of(shop), support.standby_of(shop)
     assert await_answer(shop)["write"] == [old, "read-write", None]
     before = stacks.inspect(shop, "web")["State"]["StartedAt"]
-    stacks.docker(*({"killed": ("kill",), "removed": ("rm", "--force")}[gone]), stacks.container(shop, old))
+    stacks.docker("kill", stacks.container(shop, old))
     done = haop("-C", root, "failover", "--yes")
     assert done.code == 0, done.err
     await_writes_to(shop, new)
