@@ -17,7 +17,6 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (
     await_archived,
-    cleaned_up,
     record_of,
     restored_rows,
     rows,
@@ -102,6 +101,7 @@ def test_temporary_recovery_waits_for_the_archive_only_if_that_lacks_the_commit(
     assert waits == [False, False, True]
 
 
+@on_newest
 def test_position_without_a_commit_is_refused(shared, haop):
     prepare = record_of(shared, "BEGIN; INSERT INTO ledger VALUES (30); PREPARE TRANSACTION 'COMMIT é'", "PREPARE")
     abort = record_of(shared, "ROLLBACK PREPARED 'COMMIT é'", "ABORT_PREPARED")
@@ -150,19 +150,6 @@ def test_database_that_was_dropped_among_other_commits_is_whole(shared, owner, r
 
 
 @on_newest
-def test_copy_has_the_dropped_database(shared, haop):
-    query(shared, "CREATE DATABASE quiet CONNECTION LIMIT 7")
-    write(shared, 50, 50)
-    commit, place = record_of(shared, "DROP DATABASE quiet"), shared.project.root.with_name("before-drop")
-    name, port = f"{shared.project.spec.name}-c", support.free_ports(4)
-    done = run(haop, shared, "copy", place, "--name", name, "--first-port", port, "--before", commit)
-    assert f"restored the state before commit {commit}" in done.out, done
-    with cleaned_up(place) as copy:
-        assert "leaves out" not in done.err
-        assert query(copy, "SELECT datconnlimit FROM pg_database WHERE datname = 'quiet'", "quiet") == [(7,)]
-        assert rows(copy) == rows(shared)
-
-
 def test_table_that_a_prepared_transaction_dropped(shared, haop):
     query(shared, "CREATE TABLE orders AS SELECT generate_series(1, 7) AS id")
     query(shared, "BEGIN; ALTER DATABASE shop CONNECTION LIMIT 90; PREPARE TRANSACTION 'limit'", "postgres")

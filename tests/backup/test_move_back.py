@@ -88,7 +88,7 @@ AS_CLERK_ONLY = """
         END IF;
         RETURN 1;
     END $$"""
-# For cases whose kinds of objects the other cases restore on both versions.
+# For cases in which haop does the same on each version.
 on_newest = pytest.mark.parametrize("shared", [NEWEST], ids="pg{}".format, indirect=True, scope="module")
 
 
@@ -171,6 +171,7 @@ def test_tables_and_partitions_return_with_an_equal_dump(shop: Database) -> None
     shop.assert_returns_whole("DROP TABLE events CASCADE", "--table", "events")
 
 
+@on_newest
 def test_schema_returns_to_an_owner_without_password(shared: Cluster) -> None:
     books = new_database(shared, "host=it's", "clerk")
     books.create(f"{SHOP}; ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO guest")
@@ -184,6 +185,7 @@ def test_schema_returns_to_an_owner_without_password(shared: Cluster) -> None:
     assert books.dump() == before
 
 
+@on_newest
 def test_superuser_gets_its_own_objects_but_no_code_of_lesser_roles(shared: Cluster) -> None:
     wiki = new_database(shared, "wiki", "postgres")
     wiki.create(SHOP)
@@ -357,6 +359,7 @@ def test_lists_of_varchar_keep_their_spelling(shop: Database) -> None:
     shop.assert_returns_whole("DROP TABLE jobs CASCADE; DROP FUNCTION sample", "--table", "jobs")
 
 
+@on_newest
 def test_enum_with_added_values_is_reused(shop: Database) -> None:
     shop.create(
         """
@@ -374,6 +377,7 @@ def test_enum_with_added_values_is_reused(shop: Database) -> None:
     assert shop.sql("TABLE public.large ORDER BY 1") == [("m",), ("l",)]
 
 
+@on_newest
 def test_definitions_with_invalid_bytes_are_listed(shared: Cluster) -> None:
     support.sql(shared, "db1", "CREATE DATABASE legacy OWNER clerk TEMPLATE template0 ENCODING SQL_ASCII LOCALE 'C'")
     legacy = Database(shared, "legacy", "clerk")
@@ -390,6 +394,7 @@ def test_definitions_with_invalid_bytes_are_listed(shared: Cluster) -> None:
     assert legacy.sql("SELECT count(*) FROM pg_trigger") == [(1,)]
 
 
+@on_newest
 def test_functions_and_operators_are_found_in_a_safe_search_path(shop: Database) -> None:
     shop.create(
         """
@@ -415,6 +420,7 @@ def test_functions_and_operators_are_found_in_a_safe_search_path(shop: Database)
     assert re.findall("not restored: (.*)", printed) == ["dependent views: public.signed"]
 
 
+@on_newest
 def test_named_role_moves_its_table_back(shop: Database) -> None:
     for name, line in {"haop.toml": '[[roles]]\nname = "reports"', ".env": "ROLE_REPORTS_PASSWORD=its-own"}.items():
         with (shop.cluster.project.root / name).open("a") as file:

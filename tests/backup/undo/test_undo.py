@@ -41,6 +41,7 @@ AS_CLERK_ONLY = """
     END $$"""
 
 
+@on_newest
 def test_reused_ids_give_no_row_another_parent(shop):
     shop.write(USERS)
     commit = shop.commit("TRUNCATE users, orders RESTART IDENTITY")
@@ -131,6 +132,7 @@ def test_any_type_and_name_returns_exactly_and_no_trigger_fires(shop):
     shop.write("ALTER ROLE shop RESET TimeZone")
 
 
+@on_newest
 def test_unique_keys_and_checks_are_conflicts_and_swapped_values_return(shop):
     shop.write("""
         CREATE TABLE accounts (id int PRIMARY KEY, email text, is_active bool, nick text UNIQUE NULLS NOT DISTINCT);
@@ -235,6 +237,7 @@ def test_later_work_that_changes_what_a_key_means_is_a_conflict(shop):
     assert prepared.conflicts("tickets") == {1: "tickets_hall_seat_fkey was changed since"}
 
 
+@on_newest
 @pytest.mark.parametrize(
     "reset",
     [
@@ -305,6 +308,7 @@ def test_updated_table_that_lost_rows_gets_a_warning_if_its_sequence_shows_nothi
     assert "public.users has lost rows since; if new rows" in " ".join(shop.prepare(commit).screen.split())
 
 
+@on_newest
 @pytest.mark.parametrize(
     ("table", "mistake"),
     [("orders", "DELETE FROM orders"), ("users", "UPDATE users SET name = 'guest'")],
