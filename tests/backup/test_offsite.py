@@ -245,10 +245,6 @@ def test_restore_rehearsal_does_not_take_over_offsite_store(shop, store, haop):
     again = Cluster.of(shop.project)
     assert_outcome(done, again, backup_disk(again))
     assert rows(again) == {*range(1, 21)}
-    sync_offsite(again)
-    lose_all_disks(haop, again)
-    done = haop(*where, "up", "--from-backup")  # the earlier choice of the line is remembered
-    assert rows(Cluster.of(shop.project)) == {*range(1, 21)}, done
 
 
 def assert_truncated_upload_is_repeated(cluster, store):

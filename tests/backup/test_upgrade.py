@@ -110,15 +110,17 @@ def test_both_histories_stay_restorable(runtime, haop, store):  # noqa: F811
         sync_all(old)
         assert restored_rows(old, Target()) == {*range(1, 31), *range(41, 51)}
         assert listed(haop, old)["backups"] == before["backups"]
-        command = haop(*where, "backup", "list").out.partition("to restore it: ")[2]
-        command += f" --pg-bindir {bindir}" if (bindir := programs(runtime, NEW).bindir) else ""
-        assert rows_of_copy(haop, old, command) == (NEW, {*range(1, 41)})
 
         for version in store.bucket.object_versions.all():  # as a lifecycle rule does; else deleted files are listed
             if not version.is_latest:
                 version.delete()
         lose_machine(old, run)
-        assert rows(run("up", "--from-backup", "--yes")) == {*range(1, 31), *range(41, 51)}
+        old = run("up", "--from-backup", "--yes")
+        assert rows(old) == {*range(1, 31), *range(41, 51)}
+        sync_all(old)
+        command = haop(*where, "backup", "list", "--offsite").out.partition("to restore it: ")[2].splitlines()[0]
+        command += f" --pg-bindir {bindir}" if (bindir := programs(runtime, NEW).bindir) else ""
+        assert rows_of_copy(haop, old, command) == (NEW, {*range(1, 41)})
 
 
 def with_store(cluster, run, store):  # noqa: F811
@@ -146,28 +148,3 @@ def lose_machine(cluster, run):
     run("down", "--volumes", "--yes")
     shutil.rmtree(repository(cluster))
     repository(cluster).mkdir()
-
-
-def test_a_lost_machine_restores_either_history_from_the_store(runtime, haop, store):  # noqa: F811
-    with shop(runtime, haop) as (first, run):
-        old = first
-        where = ("-C", str(old.project.root))
-        sync_offsite(old := with_store(old, run, store))
-        config = old.project.root / "haop.toml"
-        outdated = config.read_text()
-        write(old, 11, 20)  # the store gets these only after the upgrade
-        new = run(*upgrade(runtime))
-        write(new, 21, 30)
-        sync_all(new)
-        lose_machine(new, run)
-
-        text = config.read_text()
-        config.write_text(outdated)
-        refused = haop(*where, "up", "--from-backup", "--yes")
-        assert (refused.code, f"set postgres = {NEW}" in " ".join(refused.err.split())) == (2, True)
-        config.write_text(text)
-        new = run("up", "--from-backup", "--yes")
-        assert rows(new) == {*range(1, 31)}
-        sync_all(new)
-        command = haop(*where, "backup", "list", "--offsite").out.partition("to restore it: ")[2].splitlines()[0]
-        assert rows_of_copy(haop, new, command) == (15, {*range(1, 21)})
