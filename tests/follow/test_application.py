@@ -116,34 +116,6 @@ def test_application_moves_with_its_last_file_before_the_standby(pair):
     assert (follower.folder / "uploads/last").read_text() == (source.folder / "uploads/last").read_text()
 
 
-def snapshots(machine):
-    repository = nodes_of(machine).cluster.project.whole.spec.sidecars["backup"].repository
-    return {*Path(repository).glob("haop-files/snapshots/*")}
-
-
-def await_snapshot(machine):
-    def is_taken():
-        taken_at = machine.status().get("files_backed_up_at")
-        return taken_at and datetime.fromisoformat(taken_at).timestamp() > now
-
-    now = time.time()
-    wait_until(is_taken, deadline=180, pause=5, waiting_for=f"a snapshot in {machine.folder.name}")
-
-
-def test_only_the_promoted_machine_takes_snapshots(pair):
-    former, promoted = by_role(pair)
-    await_snapshot(former)
-    promoted.haop(*START)
-    before, upload = snapshots(former), promoted.folder / "uploads/after the promotion"
-    upload.write_text("an upload")
-    for _ in range(2):  # a whole interval
-        await_snapshot(promoted)
-    assert snapshots(former) == before != set()
-    upload.unlink()
-    promoted.haop("restore", "--path", str(upload), "--to-time", datetime.now().astimezone().isoformat())
-    assert upload.read_text() == "an upload"
-
-
 def test_source_runs_the_application_after_each_interruption(pair):
     source, follower = by_role(pair)
     command = ("-C", follower.folder, *START)
@@ -184,14 +156,38 @@ def test_yes_alone_copies_the_last_files_and_prints_the_command(pair):
     assert (running(source), policy(source), (source.folder / "uploads/new").exists()) == (set(), "no", True)
 
 
-def test_running_adopted_service_gets_a_name_that_was_added_on_the_source(pair):
+def snapshots(machine):
+    repository = nodes_of(machine).cluster.project.whole.spec.sidecars["backup"].repository
+    return {*Path(repository).glob("haop-files/snapshots/*")}
+
+
+def await_snapshot(machine):
+    def is_taken():
+        taken_at = machine.status().get("files_backed_up_at")
+        return taken_at and datetime.fromisoformat(taken_at).timestamp() > now
+
+    now = time.time()
+    wait_until(is_taken, deadline=180, pause=5, waiting_for=f"a snapshot in {machine.folder.name}")
+
+
+def test_promoted_machine_gets_a_name_that_was_added_on_the_source_and_alone_takes_snapshots(pair):
     source, follower = by_role(pair)
+    await_snapshot(source)
     follower.run("docker", "compose", "up", "--detach", "db")  # as on a former source
     file = source.folder / "compose.yaml"
     text = file.read_text().replace("  db:\n", "  db:\n    networks: {default: {aliases: [database]}}\n", 1)
     file.write_text(text.replace("@db/", "@database/"))
     follower.haop(*START)
     assert (running(follower), web(follower)["RestartCount"]) == (SERVICES, 0)
+
+    before, upload = snapshots(source), follower.folder / "uploads/after the promotion"
+    upload.write_text("an upload")
+    for _ in range(2):  # a whole interval
+        await_snapshot(follower)
+    assert snapshots(source) == before != set()
+    upload.unlink()
+    follower.haop("restore", "--path", str(upload), "--to-time", datetime.now().astimezone().isoformat())
+    assert upload.read_text() == "an upload"
 
 
 def test_retired_password_in_the_files_is_named_and_not_set_again(pair):

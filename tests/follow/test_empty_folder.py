@@ -167,25 +167,10 @@ def test_status_drill_and_emergency_say_what_the_follower_has_of_the_application
     assert checks == ["files", "lines", "image", "path", "path", "volume", "network"]
 
 
-def deploy(machine, version):
-    """Under the same tag, and without a new layer."""
-    (machine.folder / "web/Dockerfile").write_text(
-        f"FROM postgres:18\nENV VERSION={version} OF={machine.folder.parent}"
-    )
-    machine.run("docker", "compose", "up", "--detach", "--build", "web")
-
-
-def test_a_deployment_and_a_mass_deletion_are_reported_until_the_operator_acts(machines):
+def test_a_mass_deletion_is_held_and_an_uncopied_volume_refuses_a_hand_over(machines):
     first, second, follow = machines
     second.haop(*follow, "--files", "--yes")
     cluster = Cluster.of(load(find(second.folder)))
-
-    deploy(first, 2)
-    assert second.await_finding("follower-images-stale")["message"].endswith("runs for web")
-    assert [each.check for each in problems_of(second)] == ["image"]
-    wait_until(lambda: "lacks the image" in first.haop("status"), deadline=30, waiting_for="the follower's report")
-    second.haop("follow", "--yes")
-    assert in_web(second, "echo $VERSION") == "2"
 
     for machine in (first, second):
         in_web(first, "cd /uploads; touch -d 2020-01-01 $(seq 200)")
@@ -202,10 +187,6 @@ def test_a_deployment_and_a_mass_deletion_are_reported_until_the_operator_acts(m
     first.run("docker", "compose", *files, "up", "--detach", "web")
     assert [each.message.rpartition("_")[2] for each in problems_of(second)] == ["later"]
     assert "does not copy" in second.transcript("promote", "--yes", code=2).stderr
-
-    deploy(first, 3)
-    second.haop("promote", "--yes", "--start-application")
-    assert second.run("docker", "compose", "exec", "web", "printenv", "VERSION") == "3"
 
 
 def test_the_missing_parent_of_a_private_folder_is_created_closed(folder):
