@@ -78,12 +78,18 @@ class Shop:
 
 
 @contextmanager
-def running(runtime: str, postgres: int | None = None) -> Iterator[Shop]:
+def running(runtime: str, postgres: int | None = None, bindir: Path | None = None) -> Iterator[Shop]:
     has_guard = runtime != "hosts"
     with support.folder() as folder, Receiver().running() as receiver:
         root, parameters = folder / "shop", {"work_mem": "1MB", "fsync": "on"}  # `doctor` asks for fsync
         made = support.make_project(
-            root, runtime=runtime, postgres=postgres, guard=has_guard, service=True, parameters=parameters
+            root,
+            runtime=runtime,
+            postgres=postgres,
+            bindir=bindir,
+            guard=has_guard,
+            service=True,
+            parameters=parameters,
         )
         folders.configure(root, **folders.NOT_APPLIED)
         if has_guard:

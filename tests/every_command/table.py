@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from tests.every_command.folders import APPLIED, BROKEN, CHANGED_KEYS, COPIED, EDITED, OVERWRITTEN, STATES, UNPACKED
-from tests.tiers.versions import NEWEST
 
 ONE_MACHINE = ("local", "compose")
 OWN_FOLDER = (EDITED, BROKEN, OVERWRITTEN)
@@ -133,4 +132,7 @@ CHANGING = {
     "restart": (Row("restart --yes", CHANGED_KEYS, applies_folder=True),),
 }
 
-UPGRADING = (Row("upgrade --yes"), Row(f"upgrade --to {NEWEST} --yes", sets={"cluster.postgres": NEWEST}))
+
+def upgrading(major: int, bindir: str) -> tuple[Row, ...]:
+    sets = {"cluster.postgres": major, "local.bindir": bindir}
+    return Row("upgrade --yes"), Row(f"upgrade --to {major} --bindir {bindir} --yes", sets=sets)

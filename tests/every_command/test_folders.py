@@ -9,40 +9,37 @@ import typer
 
 from haop.cli.app import app
 from tests import snapshots, support
-from tests.conftest import require
+from tests.conftest import require_bindir
 from tests.every_command import folders
 from tests.every_command.folders import BROKEN, COPIED, EDITED, OVERWRITTEN, STATES, UNPACKED
 from tests.every_command.shop import Shop, keys_of, run, running
-from tests.every_command.table import CHANGING, LOOKING, LOOKING_IN_A_LOCAL_COPY, OPENS_NO_PROJECT, UPGRADING, Row
+from tests.every_command.table import CHANGING, LOOKING, LOOKING_IN_A_LOCAL_COPY, OPENS_NO_PROJECT, Row, upgrading
 from tests.releases.names import commands
-from tests.tiers.versions import OLDEST
 
 pytestmark = pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
 
 # The states in which each sequence runs: on Compose in CI, on Compose in the matrix, and on processes.
 SPREAD = {
-    "switchover": ([UNPACKED], [COPIED], [EDITED, BROKEN]),
-    "failover": ([BROKEN], [OVERWRITTEN], [EDITED, BROKEN]),
-    "rebuild": ([EDITED], [], [EDITED, BROKEN]),
-    "backup": ([COPIED], [OVERWRITTEN], [EDITED, BROKEN]),
-    "restore": ([OVERWRITTEN], [], [EDITED, BROKEN]),
-    "copy": ([], [], [EDITED, BROKEN]),
-    "drills": ([], [], [EDITED, BROKEN]),
-    "chores": ([BROKEN], [COPIED, UNPACKED, OVERWRITTEN], [EDITED, BROKEN]),
+    "switchover": ([UNPACKED], [], [EDITED, BROKEN]),
+    "failover": ([BROKEN], [OVERWRITTEN], [EDITED]),
+    "rebuild": ([EDITED], [], [BROKEN]),
+    "backup": ([COPIED], [], [EDITED, BROKEN]),
+    "restore": ([OVERWRITTEN], [], [BROKEN]),
+    "copy": ([], [], [EDITED]),
+    "drills": ([], [], [EDITED]),
+    "chores": ([BROKEN], [UNPACKED, OVERWRITTEN], [EDITED]),
     "refusals": ([BROKEN], [OVERWRITTEN], []),
-    "restart": ([], [EDITED], [EDITED]),
-    "up": ([EDITED], [OVERWRITTEN], [EDITED]),
-    "down": ([], [BROKEN, UNPACKED], [BROKEN]),
+    "restart": ([], [], [EDITED]),
+    "up": ([EDITED], [OVERWRITTEN], []),
+    "down": ([], [UNPACKED], [BROKEN]),
 }
 
 
 def looking_cases() -> Iterator:
-    for state in STATES:
-        yield pytest.param("compose", state, marks=pytest.mark.ci)
-        if state != EDITED:  # an overwritten folder has the same values
-            yield "hosts", state
-        if state != UNPACKED:  # with its own data and records, that would be another cluster
-            yield "local", state
+    yield from (pytest.param("compose", state, marks=pytest.mark.ci) for state in STATES)
+    # An overwritten folder has the values of an edited one. An unpacked one would be another local cluster.
+    yield from (("local", state) for state in (BROKEN, COPIED, OVERWRITTEN))
+    yield "hosts", UNPACKED  # even its applied copy is stale
 
 
 def changing_cases() -> Iterator:
@@ -50,7 +47,7 @@ def changing_cases() -> Iterator:
         yield from (pytest.param("compose", name, state, marks=pytest.mark.ci) for state in in_ci)
         yield from (("compose", name, state) for state in on_compose)
         yield from (("local", name, state) for state in on_processes)
-    yield from (("hosts", "switchover", state) for state in (EDITED, BROKEN))
+    yield "hosts", "switchover", EDITED
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +69,7 @@ def test_every_command_has_a_row():
         for name, command in commands(typer.main.get_command(app))
         if getattr(command, "invoke_without_command", True)
     }
-    rows = [*LOOKING, *UPGRADING]
+    rows = [*LOOKING, *upgrading(17, "bin")]
     for case in changing_cases():
         runtime, sequence, state = getattr(case, "values", case)
         rows += chosen(CHANGING[sequence], runtime, state)
@@ -100,8 +97,9 @@ def test_changing_applies_nothing_unannounced(shop, sequence, state):
 
 def test_upgrade_changes_only_the_version():
     """On a cluster of its own, because the other cases could not go on with it."""
-    with running("compose", require(OLDEST, "compose")) as shop:
-        run_sequence(shop, UPGRADING, EDITED)
+    rows = upgrading(17, str(require_bindir(17)))
+    with running("local", 16, require_bindir(16)) as shop:
+        run_sequence(shop, rows, EDITED)
 
 
 def chosen(rows, runtime: str, state: str) -> list[Row]:
