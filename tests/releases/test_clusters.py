@@ -130,12 +130,11 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
 @pytest.mark.parametrize(
     ("runtime", "commit"),
     [
-        ("local", FIRST),
         ("local", SECOND),
+        ("local", FOURTH),
         pytest.param("local", LAST, marks=pytest.mark.core),
         ("compose", FIRST),
         ("compose", THIRD),  # the last release without an applied copy
-        ("compose", FOURTH),
         ("compose", LAST),
         ("hosts", LAST),
     ],
@@ -153,7 +152,7 @@ def test_a_running_cluster_is_operated_and_restored(runtime, commit):
         trail, history = events(old, project), old.json(project, "drill", "history")
         assert_looking_writes_nothing(project, project)
 
-        if runtime != "hosts" and (runtime, commit) != ("local", FIRST):  # a copy of that one shares nothing
+        if runtime != "hosts":
             assert_refused(copy_of(project), project, "down --volumes --yes")
 
         # The old guard still runs, and stack/ is the old one.
@@ -243,7 +242,7 @@ def test_a_stopped_cluster_starts_with_its_primary_and_not_with_the_fenced_node(
         assert rows(project) == [*range(1, 21)]
 
 
-@pytest.mark.parametrize("commit", [THIRD, LAST])  # the next test has a store of the second
+@pytest.mark.parametrize("commit", [THIRD])  # the next tests have stores of the last and of the second
 def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
