@@ -11,9 +11,14 @@ SUPERSEDED = {"drill list: .schema = haop.drill.list/1"}
 
 
 @pytest.mark.timeout(1500)
-@pytest.mark.runtimes("local", "compose", "hosts", ci="local")  # each deployment prints keys of its own
+@pytest.mark.runtimes("local", "compose", ci="local")  # Compose prints keys of its own
 def test_every_golden_key_is_printed(runtime):
     promised = golden.read(f"json-{runtime}") - SUPERSEDED
     assert promised
     gone = sorted(promised - json_keys(CURRENT, runtime))
     assert not gone, f"Users rely on these. To add new keys: python -m tests.releases.golden --json {runtime}"
+
+
+@pytest.mark.quick
+def test_hosts_have_no_golden_key_of_their_own():
+    assert not golden.read("json-hosts") - golden.read("json-local"), "add hosts to the runtimes of the test above"
