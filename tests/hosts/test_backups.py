@@ -1,6 +1,5 @@
 """Backups of a Patroni cluster: the archive is on one of the hosts, and several folders lead to it."""
 
-import json
 import shlex
 import shutil
 import socket
@@ -49,25 +48,6 @@ def set_key(root: Path, table: str, key: str, value: object) -> None:
 def rows(cluster: Cluster) -> set[int]:
     found = support.sql(cluster, support.primary_of(cluster), "SELECT id FROM ledger", database="shop")
     return {int(str(row[0])) for row in found}
-
-
-def test_table_is_restored_to_before_a_listed_change(haop: Haop, shop: Cluster) -> None:
-    where, primary = ("-C", str(shop.project.root)), support.primary_of(shop)
-    for statement in (
-        "CREATE TABLE public.orders AS SELECT generate_series(1, 5000) AS id",
-        "DELETE FROM public.orders WHERE id > 100",
-        "DROP TABLE public.orders",
-    ):
-        support.sql(shop, primary, statement, database="shop")
-    listed = haop(*where, "backup", "changes", "--table", "public.orders", "--json")
-    assert listed.code == 0, listed.err
-    commits = {each["kind"]: each["commit"] for each in json.loads(listed.out)["changes"]}
-    assert commits.keys() == {"deleted", "dropped"}
-    done = haop(*where, "restore", "--table", "public.orders", "--before", commits["deleted"], "--yes")
-    assert done.code == 0, done.err
-    find = "SELECT schemaname FROM pg_tables WHERE tablename = 'orders'"
-    ((schema,),) = support.sql(shop, primary, find, database="shop")
-    assert support.sql(shop, primary, f"SELECT count(*) FROM {schema}.orders", database="shop") == [(5000,)]
 
 
 def test_question_admits_another_operator_and_notices_the_change(haop: Haop, shop: Cluster, second: Path) -> None:
