@@ -27,7 +27,7 @@ FIRST_PASSWORD, SECOND_PASSWORD, MONITOR_PASSWORD = "of-the-database", "the-seco
 
 
 def test_recovery_file_brings_the_application_back(folder):
-    """The stack is adopted, and its store is SFTP. `test_whole_application.py` has a protected stack, and S3."""
+    """The stack is protected, and its store is SFTP. `test_whole_application.py` also has an adopted stack, and S3."""
     with (
         two_users() as (old, new),
         stores.sftp(folder, old.host.gateway) as store,
@@ -103,7 +103,7 @@ def set_up(shell, store, receiver):
     """Turn on the offsite copy and the heartbeat, and return the text of the recovery file."""
     variables = (f"{name}={value}" for name, value in store.variables.items())
     options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url)
-    done = shell.attempt(*variables, shell.python, "-m", "haop", "adopt", "db", *options)
+    done = shell.attempt(*variables, shell.python, "-m", "haop", "protect", "db", *options)
     print(said := done.stderr + done.stdout)
     assert done.returncode == 0
     assert RECOVERY_FILE in said
@@ -119,12 +119,14 @@ def set_up(shell, store, receiver):
 def change_passwords_and_a_setting(shell):
     sql(shell, f"ALTER ROLE miniflux PASSWORD '{SECOND_PASSWORD}'")
     shell.edit(".env", FIRST_PASSWORD, SECOND_PASSWORD)
-    shell.edit(CONFIG, r"^(max_connections = .*\n)|\Z", "")
-    shell.edit(CONFIG, r"^(# )?\[postgres.parameters].*", "[postgres.parameters]\nmax_connections = 170")
+    first = newest_backup(shell)
+    sql(shell, "ALTER SYSTEM SET max_connections = 170")
     start_application(shell)  # the new password recreates the containers
     shell.edit(ENV, r"^MONITOR_PASSWORD=.*", f"MONITOR_PASSWORD={MONITOR_PASSWORD}")
     shell.haop("up", "--yes")
     assert sql(shell, "SHOW max_connections") == "170"
+    # The service takes a backup by itself, because no WAL has the setting.
+    wait_until(lambda: copied_backup(shell) > first, deadline=300, pause=1, waiting_for="the setting's backup")
 
 
 def newest_backup(shell):

@@ -4,6 +4,7 @@ import json
 import time
 from base64 import b64encode
 from contextlib import contextmanager
+from datetime import UTC, datetime
 
 import pytest
 
@@ -36,7 +37,7 @@ def test_protected_stack_returns_with_the_image_of_its_digest(folder):
             serve_registry(shell.host, folder)
         first.edit(COMPOSE_FILE, "haop-test-gitea", PUBLISHED)
         old_image = publish(first, 1)
-        recovery = set_up(forge, store)
+        recovery = set_up(forge, "protect", store)
         early = upload(forge, "Before the deployment")
         first.haop("restore-point", "before-deployment")
         new_image = publish(first, 2)
@@ -48,6 +49,23 @@ def test_protected_stack_returns_with_the_image_of_its_digest(folder):
             assert {old_image, new_image}.isdisjoint(shell.run("docker", "images", "-aq", "--no-trunc").split())
         restore_the_latest_state(forge, recovery, saved)
         restore_the_first_version(forge, third, recovery, early, "--to-name", "before-deployment")
+
+
+def test_adopted_stack_returns_with_the_image_of_its_dockerfile(folder):
+    with three_hosts() as (forge, third), stores.sftp(folder, third.host.gateway) as store:
+        first = forge.first
+        first.edit(COMPOSE_FILE, "image: haop-test-gitea", "build: image")
+        first.run("mkdir", "image")
+        build(first, 1)
+        recovery = set_up(forge, "adopt", store)
+        early = upload(forge, "Before the deployment")  # only the snapshots of version 2 have these files
+        target = datetime.now(UTC).isoformat()
+        build(first, 2)
+        saved = deploy_and_back_up(forge)
+        lose_the_first_host(forge)
+
+        restore_the_latest_state(forge, recovery, saved)
+        restore_the_first_version(forge, third, recovery, early, "--to-time", target)
 
 
 @contextmanager
@@ -79,6 +97,11 @@ def publish(shell, version):
     return shell.run("docker", "inspect", "--format={{.Id}}", PUBLISHED)
 
 
+def build(shell, version):
+    put(shell, {"image/Dockerfile": DOCKERFILE.format(version)})
+    shell.run("docker", "compose", "build", "app")
+
+
 def upload(forge, occasion):
     """Upload files to the first host, and return the names of all uploads so far."""
     client = forge.await_application(forge.first)
@@ -87,13 +110,13 @@ def upload(forge, occasion):
     return {*forge.uploads}
 
 
-def set_up(forge, store):
-    """Start version 1, protect its database, and return the text of the recovery file."""
+def set_up(forge, command, store):
+    """Start version 1, protect or adopt its database, and return the text of the recovery file."""
     shell, variables = forge.first, (f"{name}={value}" for name, value in store.variables.items())
     forge.start_application(shell)
     upload(forge, "Before haop")
     options = ("--yes", "--backup", str(shell.home / "backups"), "--offsite", store.url, "--backup-files")
-    print(shell.run(*variables, shell.python, "-m", "haop", "protect", "db", *options))
+    print(shell.run(*variables, shell.python, "-m", "haop", command, "db", *options))
     return shell.file(f"{CLUSTER}/.haop/{RECOVERY_FILE}").read_text()
 
 
