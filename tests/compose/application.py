@@ -20,7 +20,7 @@ services:
     command: postgres -c work_mem=8MB -c fsync=off
     environment: {{POSTGRES_INITDB_ARGS: --no-sync, {variables}}}
     volumes: ["data:{mount}"]
-    healthcheck: {{test: "pg_isready -U $$POSTGRES_USER -h localhost", interval: 1s, retries: 120}}
+    healthcheck: {{test: "pg_isready -U $$POSTGRES_USER -h localhost", interval: 3s, retries: 40}}
   app:
     image: postgres:{major}
     entrypoint: [sleep, infinity]

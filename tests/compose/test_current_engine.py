@@ -68,7 +68,7 @@ services:
     image: {image}
     environment: {{POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}}
     volumes: ["data:/var/lib/postgresql"]
-    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, retries: 120}}
+    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 3s, retries: 40}}
 volumes: {{data: {{}}}}
 """
 

@@ -23,7 +23,7 @@ services:
       - miniflux-db:/var/lib/postgresql
     healthcheck:
       test: [CMD, pg_isready, -U, miniflux]
-      interval: 1s
+      interval: 3s
       start_period: 30s
 volumes:
   miniflux-db:
