@@ -38,6 +38,7 @@ def copying(runtime, haop, store, prefix):  # noqa: F811
             support.destroy(cluster)
 
 
+@pytest.mark.soak  # a measurement of over a quarter of an hour
 @pytest.mark.timeout(1800)
 def test_requests_stay_within_the_daily_limits(runtime, haop, store):  # noqa: F811
     with copying(runtime, haop, store, "idle") as idle, copying(runtime, haop, store, "busy") as busy:
