@@ -26,7 +26,7 @@ from tests.hosts import lab
 from tests.journeys.owner import DOCKERD, Shell
 from tests.monitoring.receiver import Receiver
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(2400)]
+pytestmark = pytest.mark.timeout(2400)
 
 IMAGE = f"{REGISTRY}/postgres:17"
 APPLICATION, CLUSTER, ADOPTED_VOLUME = "shop-writer-1", "shop-ha", "shop_data"
