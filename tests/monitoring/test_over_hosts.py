@@ -17,8 +17,9 @@ from tests.monitoring.support import monitored, own_series
 
 pytestmark = pytest.mark.runtimes("hosts")
 
-# These exist only after a failover, with a pooler or with a finding; the reports of drills are on other machines.
+# These need a follower, a failover, a pooler, snapshots or a finding; the reports of drills are on other machines.
 ABSENT = (
+    "haop_file_backup_",
     "haop_follower_",
     "haop_other_machine_",
     "haop_last_failover",
