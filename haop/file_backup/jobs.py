@@ -93,13 +93,13 @@ class FileRepository:
         docker = Containers(self.cluster, self.cluster_id)
         stack.enter_context(closing(docker.client))
         worker = self._worker(docker, job, {**read_only}, {**writable})
-        files = {package.ARCHIVE: _code(), **self.request(job, is_shared=is_shared)}
+        files = {package.ARCHIVE: _code(), **self.request(job, 0, is_shared=is_shared)}
         return stack.enter_context(file_jobs.running(docker, worker, WORK, files, report))
 
-    def request(self, job: Any, *, is_shared: bool) -> dict[str, bytes]:
-        """Return the files that give a container a job. One that `is_shared` then waits for the next job."""
+    def request(self, job: Any, number: int, *, is_shared: bool) -> dict[str, bytes]:
+        """Return the files that give a container its job of this number. One that `is_shared` waits for the next."""
         request = {"kind": type(job).__name__, "job": job, "store": self.store, "is_shared": is_shared}
-        return {JOB_FILE: json.dumps(request, default=asdict).encode(), JOB_MARK: b""}
+        return {JOB_FILE: json.dumps(request, default=asdict).encode(), JOB_MARK.format(number=number): b""}
 
     def _worker(
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
@@ -145,6 +145,7 @@ class SharedContainer:
         self._repository, self._writable = repository, writable
         self._stack = ExitStack()
         self._running: RunningWorker | None = None
+        self._job_number = 0  # of the running container's latest job
 
     def run(
         self, job: Any, result: type[T], report: Callable[[str], None], *, writable: Mapping[str, str] | None = None
@@ -154,8 +155,10 @@ class SharedContainer:
             self.close()
             return self._repository.run(job, result, report, writable=writable)
         if self._running:
-            self._running.put(self._repository.request(job, is_shared=True))
+            self._job_number += 1
+            self._running.put(self._repository.request(job, self._job_number, is_shared=True))
         else:
+            self._job_number = 0
             self._running = self._repository.start(
                 self._stack, job, report, read_only={}, writable=self._writable, is_shared=True
             )

@@ -10,7 +10,9 @@ from dataclasses import dataclass, field
 from haop.file_backup.manifest import Manifest
 
 WORK = "/work"  # a volume that is deleted with the container
-JOB_FILE, JOB_MARK = "job.json", "job.complete"  # the mark is written after the file
+# The mark is written after the file, and has the job's number. The worker must not delete a mark: Docker sets the
+# owner of a file after writing it, and fails if the file is gone.
+JOB_FILE, JOB_MARK = "job.json", "job-{number}.complete"
 CACHE, BACKUPS = "/cache", "/backups"  # mount points
 STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
 # The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.

@@ -4,8 +4,9 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import asdict
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +35,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("its container was stopped"))  # restic then removes its lock
     Path(protocol.WORK).chmod(0o700)
     os.chdir(protocol.WORK)
-    request = _next_request()
+    requests = _requests()
+    request = next(requests)
     store = converted(request["store"], protocol.Store) if request["store"] else None
     try:
         writes = getattr(protocol, request["kind"]) in _WRITING
@@ -44,16 +46,16 @@ def main() -> None:
             _send(result=(_READING | _WRITING)[kind](restic, converted(request["job"], kind)))
             if not request["is_shared"]:
                 return
-            request = _next_request()
+            request = next(requests)
     except (HaopError, OSError) as error:
         _send(error=str(error))
 
 
-def _next_request() -> Any:
-    mark = Path(protocol.WORK, protocol.JOB_MARK)
-    wait_until(mark.exists, deadline=_IDLE_SECONDS, pause=0.01, waiting_for="the next job")
-    mark.unlink()
-    return json.loads(Path(protocol.WORK, protocol.JOB_FILE).read_bytes())
+def _requests() -> Iterator[Any]:
+    for number in count():
+        mark = Path(protocol.WORK, protocol.JOB_MARK.format(number=number))
+        wait_until(mark.exists, deadline=_IDLE_SECONDS, pause=0.01, waiting_for="the next job")
+        yield json.loads(Path(protocol.WORK, protocol.JOB_FILE).read_bytes())
 
 
 def _send(**message: object) -> None:
