@@ -100,9 +100,16 @@ class Stack:
     def remove(self, prefix=""):
         """Remove the Docker resources whose names begin with the stack's and this prefix, without asking haop."""
         wanted = ("--quiet", "--filter", f"name=^{self.name}{prefix}")
-        for kind, listing, removal in (("container", ["--all"], ["-fv"]), ("volume", [], []), ("network", [], [])):
-            if found := self.docker(kind, "ls", *listing, *wanted).split():
-                self.docker(kind, "rm", *removal, *found)
+
+        def containers_are_gone():  # `docker rm` fails for a job's container that is removing itself
+            if found := self.docker("ps", "--all", *wanted).split():
+                self.docker("rm", "--force", "--volumes", *found, code=None)
+            return not found
+
+        wait_until(containers_are_gone, deadline=60, waiting_for="the removal of the containers")
+        for kind in ("volume", "network"):
+            if found := self.docker(kind, "ls", *wanted).split():
+                self.docker(kind, "rm", *found)
         for image in self.docker(
             "images", "--format", "{{.Repository}}:{{.Tag}}", f"haop-protected-{self.name}*"
         ).split():
