@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
+from haop.docker.images import name_of
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.errors import DeadlineExceeded
 from haop.guard import config as guard
@@ -90,7 +91,7 @@ class Stack:
         return {part: names for part, names in users.items() if APPLICATION not in names}
 
     def _used_by(self, container):
-        yield Part("image", directory.cluster_name(container["Config"]).partition("@")[0])
+        yield Part("image", name_of(container["Config"]).partition("@")[0])
         for network in container["NetworkSettings"]["Networks"].keys() - {"host", "none"}:
             yield Part("network", network)
         for mount in container["Mounts"]:
