@@ -58,7 +58,8 @@ def test_each_fix_ends_its_finding_and_the_application_works(folder, haop, reque
         shell(stack, "haop up --yes; haop backup; haop notify test")
         assert ("/hook?a=1&b=2", None) in receiver.requests
 
-        shell(stack, copied(shell(stack, "haop status"), r"(?s)haop down &&.*?haop backup --full"))
+        screen = shell(stack, copied(shell(stack, "haop status"), r"(?<=to enable them: )haop .*"))
+        shell(stack, copied(screen, r"(?s)haop down &&.*?haop backup --full"))
         found, protected = diagnosis(haop)
         assert (found & ADVISED, protected >= {"dropped_table", "message"}) == (set(), True)
         migration = 'ALTER TABLE orders ADD note text; INSERT INTO "My Cart" DEFAULT VALUES; CREATE TABLE more ()'
