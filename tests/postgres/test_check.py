@@ -176,7 +176,6 @@ PRIVILEGES = {
     "ALTER ROLE replicator CREATEDB": ("CREATEDB", "ALTER ROLE replicator NOCREATEDB"),
     "GRANT pg_monitor TO replicator": ("member of pg_monitor", "REVOKE pg_monitor FROM replicator"),
     "CREATE ROLE haop_roles IN ROLE pg_monitor ROLE replicator": ("member of haop_roles", "DROP ROLE haop_roles"),
-    "CREATE ROLE haop_roles ADMIN replicator": ("member of haop_roles", "DROP ROLE haop_roles"),
     "GRANT SELECT (a), UPDATE ON mine TO replicator": (
         "SELECT on column a of table public.mine of shop; UPDATE on table public.mine of shop",
         "REVOKE ALL ON mine FROM replicator; REVOKE ALL (a) ON mine FROM replicator",
@@ -261,7 +260,9 @@ def test_excess_privileges_of_replication_role_are_reported(shop: Cluster, haop:
     assert sorted(found) == sorted(part for privileges, _ in PRIVILEGES.values() for part in privileges.split("; "))
     for _, revoke in PRIVILEGES.values():
         support.sql(shop, primary, revoke.replace("replicator", role), database="shop")
-    support.sql(shop, primary, "DROP TABLE mine, owned", database="shop")
+    support.sql(shop, primary, f"DROP TABLE mine, owned; CREATE ROLE haop_roles ADMIN {role}", database="shop")
+    assert rows(run_check(haop, shop)[1], Outcome.DIFFERENT) == [(kind, node, f"{role}: member of haop_roles")]
+    support.sql(shop, primary, "DROP ROLE haop_roles")
     code, document = run_check(haop, shop)
     assert code == 0, rows(document, Outcome.DIFFERENT)
 
