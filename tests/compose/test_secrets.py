@@ -121,7 +121,8 @@ def test_secrets_in_containers_are_private_and_on_tmpfs(shop: Cluster) -> None:
     for node in stacks.nodes(shop):
         listed = stacks.execute(shop, node, "stat -c '%a %U %n' /run/haop/secrets/*").splitlines()
         assert len(listed) >= 6
-        assert {line.rpartition(" ")[0] for line in listed} == {"600 postgres"}
+        others = [line for line in listed if not line.startswith("600 postgres ")]
+        assert others == ["600 root /run/haop/secrets/environment.started"]  # only haop reads that file
         assert stacks.execute(shop, node, "stat -f -c %T /run/haop/secrets").strip() == "tmpfs"
         assert stacks.execute(shop, node, "stat -c '%a %U' /run/haop/secrets").strip() == "755 root"
     assert stacks.execute(shop, "redis", "stat -c '%a %U' /dev/shm/redis.conf").strip() == "600 redis"
