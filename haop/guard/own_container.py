@@ -49,6 +49,7 @@ def note_in_effect(project: Project, version: str | None) -> None:
 def bring_into_effect(cluster: Cluster) -> None:
     """Set passwords, reload settings, and restart the sidecars with new secrets, after `docker compose up`."""
     assert cluster.engine.guard_operations
+    note_in_effect(cluster.project, None)  # after a failure, the servers have parts of two versions
     cluster.engine.guard_operations.adopt_configuration()
     for service in map(cluster.sidecar, cluster.project.spec.sidecars):
         if cluster.runtime.needs_restart_for_secrets(service):

@@ -4,6 +4,9 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import pytest
+
+from haop.errors import HaopError
 from haop.guard import lifetime, loop, own_container
 
 
@@ -43,4 +46,17 @@ def test_configuration_that_arrives_during_the_action_stays_pending(tmp_path, mo
 
     cluster.engine.guard_operations.adopt_configuration = publish
     own_container.bring_into_effect(cluster)
+    assert not own_container.is_in_effect(cluster.project)
+
+
+def test_return_to_the_former_configuration_undoes_a_half_finished_change(tmp_path, monkeypatch):
+    """The servers may have the newer passwords already, although the action has failed."""
+    record = {}
+    monkeypatch.setattr(own_container, "VERSION_IN_EFFECT", Mock(read=record.get, write=record.__setitem__))
+    (link := tmp_path / "applied").symlink_to("first")
+    cluster = Mock(project=Mock(applied=link, applied_version="second"))
+    own_container.note_in_effect(cluster.project, "first")
+    cluster.engine.guard_operations.adopt_configuration.side_effect = HaopError("db2 does not answer")
+    with pytest.raises(HaopError):
+        own_container.bring_into_effect(cluster)
     assert not own_container.is_in_effect(cluster.project)
