@@ -81,7 +81,7 @@ class Stack:
 
     def parts(self):
         """Each part with the containers that use it, except those of the application's own container."""
-        users = {Part("home", "home"): []} if self.home.is_dir() else {}
+        users = {Part("directory", "state directory"): []} if self.home.is_dir() else {}
         for container in json.loads(self.docker("inspect", *self.docker("ps", "--all", "--quiet").split())):
             name = container["Name"].lstrip("/")
             for part in (Part("container", name), *self._used_by(container)):
@@ -103,7 +103,7 @@ class Stack:
 
     def remove(self, part, users):
         """Docker keeps what a container uses, so that is disconnected or removed first."""
-        if part.kind == "home":
+        if part.kind == "directory":
             shutil.rmtree(self.home.rename(self.home.with_suffix(".removed")))  # at once: the guard writes there
         elif part.kind == "folder":
             shutil.rmtree(self.shell.folder / part.name)
@@ -116,7 +116,7 @@ class Stack:
         if part.kind == "volume":
             self.docker("volume", "rm", part.name)
         elif part.kind == "image":
-            self.docker("rmi", "--no-prune", part.name)  # the build cache stands in for the package sources
+            self.docker("rmi", part.name)
 
     @contextmanager
     def guard_frozen(self):
@@ -130,13 +130,12 @@ class Stack:
         wait_until(lambda: self.ledger.stat().st_size > before, deadline=60, pause=0.1, waiting_for="a write")
 
 
-def images():
-    """A test host reaches no package source, so it gets the guard's image with the steps of its build."""
+def guard_images():
+    """The guard's image, the name of its base, and its last step as root, which has all of its packages."""
     own, folder = guard.image()["image"], guard.image_folder()
     base = re.search(r"(?m)^FROM (\S+)", (folder / "Dockerfile").read_text())[1]
     docker("build", "--force-rm", "--tag", own, "--build-arg", "PROMETHEUS=no", str(folder))
-    steps = [step for step in docker("history", "--quiet", own).split() if step != "<missing>"]
-    return [PROXY_IMAGE, base, own, *steps]
+    return own, base, docker("history", "--quiet", own).split()[1]
 
 
 def publish(stack, image):
@@ -154,10 +153,13 @@ def publish(stack, image):
 def adopted(folder):
     """With backups and alerts. Commits are synchronous, so that not even the primary's volume takes a row with it."""
     image = build_test_image("musl")  # the smallest to push and to pull
-    with lab.hosts(1, [image, *images()], DOCKERD) as (host,), Receiver(host.gateway).running() as receiver:
+    own, base, with_packages = guard_images()
+    images = [image, PROXY_IMAGE, own, with_packages]
+    with lab.hosts(1, images, DOCKERD) as (host,), Receiver(host.gateway).running() as receiver:
         stack = Stack(host, folder)
         shell = stack.shell
         shell.folder.mkdir(parents=True)
+        stack.docker("tag", with_packages, base)  # a test host reaches no package source
         stack.ledger.touch()
         publish(stack, image)
         (shell.folder / "compose.yaml").write_text(
@@ -232,7 +234,7 @@ def remove_and_restore(stack, part):
 
 def chosen(stack):
     parts = [*stack.parts(), Part("volume", ADOPTED_VOLUME, primary="db2")]
-    assert {part.kind for part in parts} == {"container", "network", "volume", "image", "home", "folder"}
+    assert {part.kind for part in parts} == {"container", "network", "volume", "image", "directory", "folder"}
     words = os.environ.get("HAOP_PARTS", "").split()
     if words:
         parts = [part for part in parts if any(word in str(part) for word in words)]
