@@ -18,8 +18,17 @@ stop() {
     exit 0
 }
 
+# The PgBouncer of a killed script may still have the port. A new one could then run with only its Unix socket.
+stop_former() {
+    while console 5 -c 'SHOW VERSION' >/dev/null 2>&1; do
+        console 5 -c SHUTDOWN >/dev/null 2>&1 || true  # it may exit without an answer
+        sleep 0.1
+    done
+}
+
 serve() {
     mkdir -p "$state"
+    stop_former
     rm -f "$state"/*
     touch "$state/writes" "$state/reads" "$state/verifiers"
     installed=$(version) lookup=

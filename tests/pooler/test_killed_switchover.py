@@ -51,6 +51,21 @@ def test_pgbouncer_is_restarted_by_and_exits_with_its_script(shop: Cluster) -> N
         await_writes(writers)
 
 
+def test_pgbouncer_that_outlives_its_script_gives_up_the_port(shop: Cluster) -> None:
+    """The guard may start the script again before the former PgBouncer has ended."""
+    former = pgbouncer(shop)
+    script = former.parent()
+    with guard_hold.hold(shop.project, "up"):
+        script.suspend()
+        for loop in set(script.children()) - {former}:  # one of them would kill PgBouncer within a second
+            loop.kill()
+        script.kill()
+        up(shop, Quiet())
+    wait_until(lambda: not former.is_running(), deadline=30, waiting_for="the former PgBouncer to end")
+    with clients(pooler_dsn(shop), 3) as writers:
+        await_writes(writers)
+
+
 def pgbouncer(shop: Cluster) -> psutil.Process:
     named = (each for each in psutil.process_iter(["name", "cmdline"]) if each.info["name"] == "pgbouncer")
     return next(each for each in named if str(shop.project.root) in str(each.info["cmdline"]))
