@@ -25,6 +25,7 @@ from tests.copies import assert_refused, copy_of
 from tests.guard.conftest import await_watching
 from tests.releases.versions import (
     CURRENT,
+    FIFTH,
     FIRST,
     FOURTH,
     LAST,
@@ -132,6 +133,7 @@ def assert_lost_folder_is_reported(old: Version, project: Path) -> None:
     [
         ("local", SECOND),
         ("local", FOURTH),
+        ("local", FIFTH),
         pytest.param("local", LAST, marks=pytest.mark.core),
         ("compose", FIRST),
         ("compose", THIRD),  # the last release without an applied copy
@@ -269,10 +271,11 @@ def test_cluster_is_restored_from_the_offsite_store_alone(commit, runtime):
         assert rows(project) == [*range(1, 11)]
 
 
-def test_a_store_that_the_last_release_began_restores_to_a_time_on_each_side():
+@pytest.mark.parametrize("commit", [FIFTH, LAST])  # without and with a journal
+def test_a_store_that_a_release_began_restores_to_a_time_on_each_side(commit):
     if not shutil.which("rclone"):
         (pytest.fail if "rclone" in REQUIRED else pytest.skip)("rclone is not on this machine")
-    with Store("127.0.0.1").running() as store, released(LAST) as old, project_of(old, "local") as project:
+    with Store("127.0.0.1").running() as store, released(commit) as old, project_of(old, "local") as project:
         start(old, project)
         write(old, project, 1, 10)
         times = {10: time_between_commits()}

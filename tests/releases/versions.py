@@ -23,8 +23,15 @@ from tests.conftest import REQUIRED
 from tests.findings import backup_disk
 
 CHECKOUT = checkout.ROOT
-RELEASES = {"db2ddb4": "0.1.0", "53670ee": "0.1.0", "4fa7e4e": "0.2.0", "39f6837": "0.3.0", "d6a4ba5": "0.4.0"}
-FIRST, SECOND, THIRD, FOURTH, *_, LAST = RELEASES
+RELEASES = {
+    "db2ddb4": "0.1.0",
+    "53670ee": "0.1.0",
+    "4fa7e4e": "0.2.0",
+    "39f6837": "0.3.0",
+    "d6a4ba5": "0.4.0",
+    "159948cb": "0.5.0",
+}
+FIRST, SECOND, THIRD, FOURTH, FIFTH, *_, LAST = RELEASES
 
 
 @dataclass(frozen=True)
