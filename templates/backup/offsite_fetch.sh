@@ -104,8 +104,8 @@ list_journal() {  # a line's name
 }
 
 choose_objects() {
-    awk '
-        $1 ~ /[.][.]|[.]part$/ { next }
+    awk -v unfinished="$unfinished\$" '
+        $1 ~ /[.][.]/ || $1 ~ unfinished { next }
         {
             name = $1
             rank = (sub(/-v[0-9]+-[0-9]+-[0-9]+-[0-9]+-[0-9]+/, "", name) ? $3 $4 : "~") name " " $1

@@ -13,7 +13,7 @@ list_batches() {  # the path of a line, a file for the result; the newest first
 
 list_batch() {  # the path of a line, a batch: prints BATCH/ENTRY SIZE DATE TIME for each entry, the oldest first
     list_objects "${1}journal/$2" >"$state/entries" || return 1
-    grep -E "^$entry_pattern" "$state/entries" | grep -v '[.]part ' | sed "s|^|$2/|" | sort
+    grep -E "^$entry_pattern" "$state/entries" | grep -vE "$unfinished " | sed "s|^|$2/|" | sort
 }
 
 list_newest_batch() {  # the path of a line

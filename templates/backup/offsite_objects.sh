@@ -16,7 +16,7 @@ refresh_listing() {  # a folder: lists it every six hours, and after an upload w
 }
 
 read_listing() {
-    list_store --files-only --exclude '*.part' --format ps --separator ' ' "$here${1#.}" >"$state/listing.$1" &&
+    list_store --files-only --exclude "$unfinished_files" --format ps --separator ' ' "$here${1#.}" >"$state/listing.$1" &&
         mv "$state/listing.$1" "$state/stored.$1" && touch "$state/listed.$1"
 }
 

@@ -1,6 +1,9 @@
 # --- The store: rclone's remote "store", and "closed" for its decrypted content.
 
 metadata='README.txt|segment_size|points|undone|drilled|tried|unsound|suspect|periodic|version|ended'  # at the top of each line
+# The end of the name of an unfinished upload by SFTP. Without --inplace, rclone since 1.63 appends .HASH.partial to a name;
+# SEGMENT.partial is PostgreSQL's. As a regular expression, and as a filter of rclone:
+unfinished='[.](part|[0-9a-z]+[.]partial)' unfinished_files='*.{part,*.partial}'
 
 connect() {
     if ! type rclone >/dev/null 2>&1; then refuse 'rclone is missing: install its package'; fi
@@ -42,6 +45,7 @@ SFTP
     export RCLONE_CONFIG_STORE_KNOWN_HOSTS_FILE="$state/known_hosts" RCLONE_CONFIG_STORE_HOST_KEY_ALGORITHMS
     # A storage box has no shell, and allows few connections.
     export RCLONE_CONFIG_STORE_SHELL_TYPE=none RCLONE_CONFIG_STORE_DISABLE_HASHCHECK=true RCLONE_CHECKERS=2 RCLONE_TRANSFERS=2
+    export RCLONE_INPLACE=true  # the next attempt replaces what a killed upload has left; a temporary name would stay forever
     if grep -q '^-----BEGIN' "$HAOP_SECRETS/key"; then
         export RCLONE_CONFIG_STORE_KEY_FILE="$HAOP_SECRETS/key"
     else

@@ -44,12 +44,12 @@ The roles have the passwords that they had then: POSTGRES_PASSWORD and DATABASE_
 To make such a folder of the offsite store, give rclone a remote "closed" of the type crypt, with the store as its remote and
 OFFSITE_PASSWORD as its password. Set LINE to "closed:", or for a later line of "rclone lsf closed:lines" to "closed:lines/NAME/".
 Then run these commands in an empty folder, which becomes R. NAME~000001 replaces NAME, and journal/ has the newest WAL, in pieces.
+NAME.part and NAME.HASH.partial are unfinished uploads.
 
-    batch=$(rclone lsf -R --files-only --exclude '*.part' "${LINE}journal" | sort | tail -n 1 | cut -d / -f 1)
-    rclone copy "${LINE}journal/$batch" journal
-    rclone copy "$LINE" . --exclude '/{journal,lines}/**'
+    batch=$(rclone lsf -R --files-only --exclude '*.{part,*.partial}' "${LINE}journal" | sort | tail -n 1 | cut -d / -f 1)
+    rclone copy "${LINE}journal/$batch" journal --exclude '*.{part,*.partial}'
+    rclone copy "$LINE" . --exclude '*.{part,*.partial}' --exclude '/{journal,lines}/**'
     mkdir -p wal
-    find . -name '*.part' -delete
     find . -name '*~*' | sort | while read -r f; do mv "$f" "${f%~*}"; done
     find wal backups -type f -size 0 -delete
     for f in wal/*.partial.gz; do if [ -f "${f%%.*}.zst" ]; then rm "$f"; fi; done
