@@ -78,11 +78,16 @@ upload_plain() {  # an archive of an earlier attempt may be incomplete
     part_mib=$(awk -v kib="$kib" -v parts="${RCLONE_S3_MAX_UPLOAD_PARTS:-10000}" 'BEGIN { print int(kib / 1024 / (parts * 0.9)) + 32 }')
     # Only an upload in parts has the checksum that object lock requires, if its source is a pipe.
     { tar -C "$repository/backups" -cz "$id" && touch "$state/whole"; } |
-        rclone rcat --s3-no-head-object --s3-upload-cutoff 0 --s3-chunk-size "${part_mib}M" "${here}backups/$object" || return 1
+        rclone rcat --s3-no-head-object --s3-upload-cutoff 0 --s3-chunk-size "${part_mib}M" "${here}backups/$object" || has_arrived || return 1
     if [ ! -f "$state/whole" ]; then
         echo "ERROR : backup $id cannot be read" >&2
         return 1
     fi
+}
+
+# After an upload from a pipe, rclone 1.60 asks for the object's version, which Cloudflare R2 refuses. S3 lists only whole objects.
+has_arrived() {
+    [ -z "${HAOP_SFTP:-}" ] && with_listing read_listing backups && grep -q "^$object " "$state/stored.backups"
 }
 
 copy_metadata() {  # $state/metadata has the stored objects, to compare with

@@ -24,14 +24,17 @@ class Store:
     """The S3 server.
 
     `fault` is an HTTP status to return, `clock_ahead` the clock skew; `denies_delete` refuses DELETE requests.
-    `locked` also refuses overwrites and lists no versions, like Cloudflare R2, and requires checksums, like Amazon.
+    `locked` also refuses overwrites, and requires checksums, like Amazon. Like Cloudflare R2, it names the version of
+    an upload, but neither lists nor reads versions.
     The next `lost_answers` uploads are stored, but answered with an error.
+    The deletion of an object whose name contains `fails_delete` gets a temporary error.
     """
 
     def __init__(self, host: str) -> None:
         self.fault: int | None = None
         self.clock_ahead = timedelta()
         self.denies_delete = False
+        self.fails_delete = ""
         self.locked = False
         self.lost_answers = 0
         self.requests: list[tuple[str, str, int]] = []  # method, URL, bytes sent
@@ -48,9 +51,11 @@ class Store:
         writes = path.count("/") > 1 and method == ("POST" if "uploadId" in query else "PUT")
         if (self.denies_delete or self.locked) and method == "DELETE":
             refusal = "403 AccessDenied"
+        if self.fails_delete and method == "DELETE" and self.fails_delete in path:
+            refusal = "503 ServiceUnavailable"
         if self.locked and method == "PUT" and "HTTP_CONTENT_MD5" not in environ:
             refusal = "400 InvalidRequest"
-        if self.locked and "versions" in query:
+        if self.locked and ("versions" in query or "versionId=" in query):
             refusal = "501 NotImplemented"
         if writes and path in self._written:
             self.overwrites.append(path)

@@ -5,8 +5,8 @@ that refuses deletions.
 """
 
 import os
+import re
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from haop.file_backup.worker import rest_server
 from haop.system import programs, state_file
 
 _KEY, _KNOWN_HOSTS, _ASKPASS = (Path(WORK, name) for name in ("key", "known_hosts", "askpass"))
+_REFUSAL = re.compile(r"denied|forbidden|locked|status ?code: 40[1359]", re.IGNORECASE)  # as in offsite_prune.sh
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,18 +112,24 @@ def _rclone_environment(store: Store) -> dict[str, str]:
         remote = {"TYPE": "s3", "PROVIDER": "Other" if store.endpoint else "AWS", "NO_CHECK_BUCKET": "true"}
         remote |= {"ENDPOINT": store.endpoint, "REGION": store.region, "VERSION_AT": store.as_of}
         remote |= {"ACCESS_KEY_ID": store.key_id, "SECRET_ACCESS_KEY": store.key}
+        remote["NO_HEAD"] = "true"  # rclone 1.60 would ask for the version of each upload, which Cloudflare R2 refuses
     return environment | {f"RCLONE_CONFIG_STORE_{name}": value for name, value in remote.items() if value}
 
 
 def _refuses_deletion(remote: str, environment: Mapping[str, str]) -> bool:
-    """Return whether the store refuses to delete a new object. If it cannot be written, restic says why."""
+    """Return whether the store has answered the deletion of a new object with a refusal.
 
-    def succeeds(*arguments: str) -> bool:
-        with suppress(CommandFailed):
-            return bool(programs.run(("rclone", *arguments, f"{remote}deletion-test"), environment=environment))
-        return False
+    Any other failure proves nothing, and restic keeps its locks. If the store cannot be written, restic says why.
+    """
+
+    def failure(*arguments: str) -> str:
+        try:
+            programs.run(("rclone", *arguments, f"{remote}deletion-test"), environment=environment)
+        except CommandFailed as error:
+            return error.reason.replace(remote.removeprefix("store:").rstrip("/"), "")  # it may have any word
+        return ""
 
     content = Path(WORK, "deletion-test")
     content.write_bytes(os.urandom(8))
-    succeeds("deletefile")  # the retention of an old object may have ended
-    return succeeds("copyto", "--ignore-existing", str(content)) and not succeeds("deletefile")
+    failure("deletefile")  # the retention of an old object may have ended
+    return not failure("copyto", "--ignore-existing", str(content)) and bool(_REFUSAL.search(failure("deletefile")))

@@ -59,14 +59,16 @@ def serve_without_locks(remote: str, environment: Mapping[str, str]) -> str:
     later run reads all that are left. Locks only guard against a prune, which such a store does not allow.
     """
     # Only for the parts of an upload does rclone compute the checksum that a locked bucket demands.
-    _start_rclone(remote, {**environment, "RCLONE_S3_UPLOAD_CUTOFF": "0", "RCLONE_S3_UPLOAD_CONCURRENCY": "1"})
+    options = {"RCLONE_S3_UPLOAD_CUTOFF": "0", "RCLONE_S3_UPLOAD_CONCURRENCY": "1"}
+    # rclone 1.60 would read an object that it has uploaded by its version, which Cloudflare R2 refuses.
+    _start_rclone(remote, {**environment, **options}, "--cache-objects=false")
     server = ThreadingHTTPServer((_LOOPBACK, 0), _LockFilter)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return f"http://{_LOOPBACK}:{server.server_port}/"
 
 
-def _start_rclone(remote: str, environment: Mapping[str, str]) -> None:
-    argv = ("rclone", "serve", "restic", f"--addr={_LOOPBACK}:{_RCLONE_PORT}", remote)
+def _start_rclone(remote: str, environment: Mapping[str, str], *options: str) -> None:
+    argv = ("rclone", "serve", "restic", f"--addr={_LOOPBACK}:{_RCLONE_PORT}", *options, remote)
     programs.spawn(argv, log=Path(WORK, "rclone.log"), environment=environment)
     wait_until(_is_listening, deadline=60, waiting_for="rclone to reach the store")
 
