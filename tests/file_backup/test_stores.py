@@ -29,6 +29,7 @@ from tests.compose.stacks import docker
 from tests.conftest import require_compose
 from tests.file_backup.application import described, fill, write
 from tests.journeys import stores
+from tests.releases.versions import CHECKOUT
 
 
 class Files:
@@ -75,6 +76,11 @@ def store(files):
         yield running
 
 
+def test_base_of_the_image_names_a_debian_with_restic_of_0_17_or_newer():
+    # That version has brought --insecure-no-password, and the exit codes 10 and 11. Debian 12 has 0.14.
+    assert "\nFROM python:3.13-slim-trixie\n" in (CHECKOUT / "compose/monitoring/Dockerfile").read_text()
+
+
 def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
     store.locked = True
     files.take()
@@ -88,6 +94,13 @@ def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
     assert [name for name in store.contents(f"{BUCKET}/shop") if "/locks/" in name] == []
     files.connect_s3(store, as_of=datetime.now(UTC))  # it lists no versions
     assert files.restored() == described(files.folder)
+
+
+def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
+    store.fails_delete = "deletion-test"
+
+    assert not files.take().refuses_deletion
+    assert {method for method, url, _ in store.requests if "/locks/" in url} >= {"PUT", "DELETE"}
 
 
 def test_bucket_with_versions_is_read_as_of_a_time(files, store):
