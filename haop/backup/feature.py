@@ -28,7 +28,6 @@ from haop.state.core import replacement
 from haop.state.core.replacement import Replacement, Task
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
-from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.backup.repository import Health
@@ -46,6 +45,14 @@ _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
 class BackupFeature(Feature):
     late_sidecars = frozenset({Archive.name, Offsite.name})  # a missing disk must not keep the cluster from starting
     runs_scripts = True
+
+    def adapt_configuration(self, cluster: Cluster, progress: Progress) -> Cluster:
+        """Take a changed password of the offsite store from `.env`, if it opens the store."""
+        if Offsite.name not in cluster.project.spec.sidecars:
+            return cluster
+        from haop.backup.store import changes  # noqa: PLC0415 - see above
+
+        return changes.with_working_password(cluster, progress)
 
     def before_up(self, cluster: Cluster) -> None:
         """Refuse an unsuitable repository folder, and a new, empty cluster in place of a lost one."""
@@ -76,12 +83,18 @@ class BackupFeature(Feature):
             _renew_passwords(cluster, name)
 
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Delete the staged data directory that an interrupted restore has left, and update the recovery file."""
+        """Delete the staged data directory that an interrupted restore has left."""
         from haop.backup.recovery import discard_staged_data  # noqa: PLC0415 - see above
 
         discard_staged_data(cluster, progress)
-        if Offsite.name in cluster.project.spec.sidecars:
-            _update_recovery_file(cluster)
+
+    def verify(self, cluster: Cluster, progress: Progress) -> Iterable[Finding]:
+        """Update the recovery file, once the changed address or secrets have opened the offsite store."""
+        if Offsite.name not in cluster.project.spec.sidecars:
+            return ()
+        from haop.backup.store import changes  # noqa: PLC0415 - see above
+
+        return changes.verify(cluster, progress)
 
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
@@ -213,18 +226,6 @@ def _without_stale_times(found: "Health", promoted_at: datetime) -> "Health":
     if found.offsite_synced_at and found.offsite_synced_at < promoted_at:
         found = replace(found, offsite_synced_at=None)
     return replace(found, newest=None)
-
-
-def _update_recovery_file(cluster: Cluster) -> None:
-    from haop.backup.store import recovery_file  # noqa: PLC0415 - see above
-
-    project = cluster.project
-    if not project.uses_folder or project.lacks_applied_env:
-        return
-    with tolerated("the recovery file of the offsite store was not written", OSError):
-        if recovery_file.update(project):
-            message = "the offsite store has a new recovery file; copy it elsewhere, in place of any earlier one: %s"
-            _LOG.warning(message, recovery_file.path_of(project))
 
 
 def _renew_passwords(cluster: Cluster, name: str) -> None:

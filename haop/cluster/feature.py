@@ -80,6 +80,13 @@ class Feature:
     def after_restart(self, cluster: Cluster, sidecars: Sequence[str]) -> None:
         """Wait until the feature's own services among the restarted ones work."""
 
+    def verify(self, cluster: Cluster, progress: Progress) -> Iterable[Finding]:
+        """Test the feature's edited configuration at the end of `haop up`, and return findings for what has failed.
+
+        A command that applies the project folder reports them as warnings, and exits 3.
+        """
+        return ()
+
     def before_up_from_backup(self, cluster: Cluster, progress: Progress) -> None:
         """Write the feature's lost files outside the project folder, before the configuration is adapted."""
 

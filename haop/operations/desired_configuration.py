@@ -23,6 +23,7 @@ from haop.project.names import ID_KEY
 from haop.state.core.pairing import PAIRING
 
 _REWRITE = "for the applied version, move {} away and run haop join"
+_STORE_KEY = "OFFSITE_PASSWORD"
 _ONLY_UNDO = Hint("only haop adopt --undo ends the adoption", "adopt")
 
 
@@ -42,6 +43,7 @@ class _Fact:
     message: str
     hint: str  # names the command that owns it
     edit: Edit  # writes it into the folder's text
+    code: str = "folder-overruled"
 
 
 def applied_project(root: Path) -> Project:
@@ -88,12 +90,13 @@ def read(opened: Project, *, has_data: bool = True) -> DesiredConfiguration:
     written = loading.load_folder(opened.root, *(fact.edit for fact in facts))
     _require_same_runtime(opened, written)
     facts += [*_identity_facts(opened, written), *_pairing_facts(opened, written), *_volume_facts(opened, written)]
+    facts += _store_facts(opened, written)
     if has_data:
         facts += _version_facts(opened, written)
     # The folder stays the user's.
     project = replace(loading.with_edits(written, *(fact.edit for fact in facts)), edits=())
     project.secrets(exposed=True)
-    overruled = tuple(_overruled(fact.message, fact.hint) for fact in facts)
+    overruled = tuple(replace(_overruled(fact.message, fact.hint), code=fact.code) for fact in facts)
     return DesiredConfiguration(project, differences.unapplied_changes(opened, project), overruled)
 
 
@@ -168,6 +171,30 @@ def _identity_facts(opened: Project, written: Project) -> Iterator[_Fact]:
         edit = Edit(ENV, partial(env_file.with_values, changes={key: applied[key]}))
         hint = f"write {key}={applied[key]} there again" if key == ID_KEY else _REWRITE.format(ENV)
         yield _Fact(f"the cluster keeps its {key}; {ENV} has {'another' if wanted.get(key) else 'none'}", hint, edit)
+
+
+def _store_facts(opened: Project, written: Project) -> Iterator[_Fact]:
+    """Yield a fact if only the password of the offsite store has changed: `haop up` tests it before it takes it."""
+    if not all("offsite" in each.whole.spec.sidecars for each in (opened, written)):
+        return
+    from haop.project import config_file, env_file  # noqa: PLC0415 - `haop status` loads this module
+
+    old, new = (config_file.tables(each)["offsite"] for each in (opened, written))
+    is_same_store = all(old.get(key, "").rstrip("/") == new.get(key, "").rstrip("/") for key in ("store", "endpoint"))
+    applied, wanted = (env_file.values(each.text(ENV)).get(_STORE_KEY) for each in (opened, written))
+    has_run = opened.spec.hosts or data_version.read(opened)  # else a restore may have failed for a mistyped password
+    if is_same_store and has_run and wanted and applied != wanted:
+        yield _Fact(
+            f"the cluster keeps its {_STORE_KEY}, because haop up has not opened the offsite store with that of {ENV}",
+            Hint(
+                f"copy the password from the recovery file into {ENV} again. To change the password, also give "
+                f"offsite.store in {CONFIG} a new path, run haop up, and keep the old recovery file until "
+                "haop backup list --offsite shows a backup",
+                "up",
+            ),
+            Edit(ENV, partial(env_file.with_values, changes={_STORE_KEY: applied})),
+            code="offsite-password",
+        )
 
 
 def _pairing_facts(opened: Project, written: Project) -> Iterator[_Fact]:

@@ -11,7 +11,7 @@ from haop.cluster.feature import Feature, features
 from haop.engines.base import Restorable, ignore_event
 from haop.errors import HaopError, PrimaryChanged, Refused
 from haop.model.finding import Finding, Severity
-from haop.model.health import missing_files
+from haop.model.health import health, missing_files
 from haop.model.hint import Hint
 from haop.model.service import Service, ServiceState, State
 from haop.model.settings import Restarts
@@ -79,6 +79,7 @@ class _Up:
         self._host_changes = cluster.engine.plan_host_changes()
         self._orphans = cluster.runtime.orphans() if self._host_changes else orphans.find(cluster)
         self._replaced: Replacement | None = None  # the post-restore tasks, if a command has replaced the data
+        self._applies_folder = not cluster.project.is_applied
         self._on_writable = options.on_writable  # None once it has been called
 
     def run(self) -> status.Assessment:
@@ -260,6 +261,11 @@ class _Up:
         """Complete any post-restore tasks, and return the status. Warnings change neither health nor exit code."""
         cluster, replaced = self._cluster, self._replaced
         assessment = post_restore.complete(cluster, replaced, self._progress) if replaced else status.observe(cluster)
+        failed = [each for feature in features(cluster.deployment) for each in feature.verify(cluster, self._progress)]
+        if failed and self._applies_folder:
+            assessment = _degraded_by(assessment, failed)
+        else:
+            warnings += tuple(failed)
         warnings += orphans.findings(() if self._options.prune else self._orphans)
         warnings += sizing.findings(cluster.project.spec)
         warnings += tuple(
@@ -340,6 +346,16 @@ def _renews_routes(cluster: Cluster) -> bool:
     if not (replaced and replaced.is_other_cluster and Task.START in replaced.tasks):
         return False
     return replaced.are_older or not cluster.deployment.in_containers
+
+
+def _degraded_by(assessment: status.Assessment, failed: Sequence[Finding]) -> status.Assessment:
+    """Return the assessment with these findings as warnings, in place of any with the same codes."""
+    codes = {each.code for each in failed}
+    findings = (
+        *(replace(each, severity=Severity.WARNING) for each in failed),
+        *(each for each in assessment.findings if each.code not in codes),
+    )
+    return replace(assessment, findings=findings, health=health(assessment.status, findings))
 
 
 def _restart_needed(changes: Restarts) -> Finding:

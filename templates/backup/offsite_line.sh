@@ -6,17 +6,17 @@
 
 # Refuses a store with the files of another cluster or of another password: the files could not be distinguished.
 # The file "relatives" names the clusters that upgrades have made of each other; they share a store.
-require_own_store() {  # sets upgraded, if the top of the store is that of a relative
+require_own_store() {  # a function for a store without an identifier. Sets upgraded, if the store's is that of a relative
     upgraded=
     list_store --exclude '/haop-probe-*' --exclude '/haop-files/**' "store:$HAOP_STORE/" >"$state/root" || return 1
     if [ ! -s "$state/root" ]; then
-        upload "$repository/system_identifier" closed:system_identifier
+        "$1"
         return
     fi
     rclone lsf --files-only closed: >"$state/root" || return 1
     if ! grep -qx system_identifier "$state/root"; then
         if rclone lsf closed: | grep -qxE '[A-Za-z0-9._~/-]+'; then  # system_identifier was deleted, but the password decrypts the other files
-            upload "$repository/system_identifier" closed:system_identifier
+            "$1"
             return
         fi
         echo "ERROR : $HAOP_STORE has other files, or backups with another OFFSITE_PASSWORD: choose another prefix" >&2
@@ -30,6 +30,8 @@ require_own_store() {  # sets upgraded, if the top of the store is that of a rel
         return 1
     fi
 }
+
+store_identifier() { upload "$repository/system_identifier" closed:system_identifier; }
 
 sanitised_line() { head -n 1 | tr -cd '0-9A-Za-z \n-'; }
 
@@ -56,7 +58,7 @@ is_taken() {  # whether the line, with the token that was found there, is anothe
 
 choose_line() {  # sets line, here, born and token
     write_status begun "$(date +%s)" || return 1  # makes backup.sh record the files that it prunes
-    require_own_store || return 1
+    require_own_store store_identifier || return 1
     read -r line born token next <<LINE
 $(sanitised_line 2>/dev/null <"$repository/offsite.line" || true)
 LINE

@@ -1,8 +1,23 @@
 # --- The test of a store before a cluster uses it.
 
+give_up_early() {  # a store that does not answer must not hold up `haop up`
+    list_attempts=1
+    export RCLONE_LOW_LEVEL_RETRIES=1 RCLONE_TIMEOUT=10s
+}
+
+check() {
+    give_up_early
+    is_new=
+    require_own_store note_new_store 2>"$state/errors" || refuse "$(rclone_error "$state/errors")"
+    if [ "$is_new" ]; then probe; fi  # a bucket that does not exist is listed as empty
+}
+
+note_new_store() { is_new=yes; }
+
 # Prints what the store holds: "empty", "backups" with the identifier of its first cluster, or "unreadable" for other files
 # and for backups with another password.
-survey() {
+survey() {  # with "quickly": as check
+    if [ "${1:-}" ]; then give_up_early; fi
     list_store --exclude '/haop-probe-*' "store:$HAOP_STORE/" >"$state/root" 2>"$state/errors" || refuse_unreadable
     if [ ! -s "$state/root" ]; then echo empty; return; fi
     list_store closed: >"$state/root" 2>"$state/errors" || refuse_unreadable

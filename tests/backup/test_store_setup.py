@@ -10,7 +10,7 @@ from haop.backup.store import recovery_file, setup
 from haop.backup.store.access import VARIABLES
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.project import load
+from haop.project import env_file, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
@@ -45,6 +45,11 @@ def init(haop):
         return haop("init", name, "--runtime", runtime, "--first-port", port, "--backup", f"{name}-b", "--offsite", url)
 
     return run
+
+
+def edit_env(root, **values):
+    changes = {f"OFFSITE_{name.upper()}": value for name, value in values.items()}
+    (root / ".env").write_text(env_file.with_values((root / ".env").read_text(), changes))
 
 
 def assert_refused(done, *texts):
@@ -129,7 +134,13 @@ def test_store_goes_from_protect_to_adopt_and_back(runtime, monkeypatch):
         export(monkeypatch)
         assert shop.haop(*command, "--json")["offsite"] == expected
 
-        shop.haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(3)))
+        password = recovery_file.read(file)["OFFSITE_PASSWORD"]
+        edit_env(shop.project, password="second")
+        assert "a new password needs a new path" in shop.haop(*command, "--yes", code=2)
+        shop.haop("protect", "db", "--yes", code=3)
+        shop.haop("adopt", "db", "--yes", "--first-port", str(support.free_ports(3)), code=3)
+        assert load(shop.project).secrets().values["OFFSITE_PASSWORD"] == password
+        edit_env(shop.project, password=password)
         assert shop.haop("adopt", "db", "--offsite", URL, "--json")["offsite"] == expected
         assert file.name in shop.haop("adopt", "--undo", "--yes")
         shop.haop("protect", "db", "--yes")

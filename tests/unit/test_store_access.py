@@ -47,6 +47,19 @@ def test_file_is_read_as_editors_save_it(access, tmp_path, encoding, newline):
     assert "hush" not in repr(access(URL))
 
 
+@pytest.mark.parametrize("separator", [" ", "  ", "\t", "\u00a0"])
+@pytest.mark.parametrize("password", ["two  spaces # OFFSITE_KEY=x", 'it\'s "$x" \\'])
+def test_file_is_read_after_a_password_manager_has_made_one_line_of_it(access, tmp_path, separator, password):
+    values = {
+        "OFFSITE_STORE": "sftp://shop@example.com/shop",
+        "OFFSITE_HOST_KEY": "ssh-ed25519 AAAAC3Nz",
+        "OFFSITE_KEY": "-----BEGIN OPENSSH PRIVATE KEY-----\nb3Blbn+/\nQyNT==\n-----END OPENSSH PRIVATE KEY-----",
+        "OFFSITE_PASSWORD": password,
+    }
+    (tmp_path / "recovery.env").write_text(recovery_file.render("shop", values).replace("\n", separator) + "\n")
+    assert access("recovery.env").variables == values
+
+
 def test_environment_overrides_the_file_of_its_own_store(access, tmp_path, monkeypatch, capsys):
     (tmp_path / "recovery.env").write_text(TEXT)
     monkeypatch.setenv("OFFSITE_KEY", "new")

@@ -101,6 +101,13 @@ def is_sftp(url: str) -> bool:
     return url.startswith("sftp://")
 
 
+def is_same_store(first: Mapping[str, str], second: Mapping[str, str]) -> bool:
+    """Return whether the variables of two recovery files name the same path at the same provider."""
+    return all(
+        normalised_url(first.get(name, "")) == normalised_url(second.get(name, "")) for name in (STORE, ENDPOINT)
+    )
+
+
 def normalised_url(text: str) -> str:
     """Return a store's URL without surrounding spaces and trailing slashes."""
     return re.sub(r"(?<=[^:/])/+$", "", text.strip())

@@ -3,12 +3,14 @@
 import shlex
 import shutil
 from dataclasses import dataclass
+from typing import Self
 
+from haop.backup.config import Offsite
 from haop.backup.service import concise_errors
 from haop.backup.store.access import StoreAccess
 from haop.docker import engine, script_container
 from haop.errors import Refused
-from haop.project import rendering
+from haop.project import Project, rendering
 from haop.system import programs
 
 # The secrets stay in memory where the machine has /dev/shm.
@@ -31,6 +33,13 @@ class StoreClient:
     in_container: bool | None = None  # where the offsite service will run; None: unknown
     image: str | None = None  # None: the default of `[offsite]`
     network: str | None = None  # Docker's network of the offsite service, if there is one already
+
+    @classmethod
+    def for_project(cls, access: StoreAccess, project: Project) -> Self:
+        """Return a client that reaches the store as the project's offsite service would."""
+        spec = project.spec
+        present = spec.sidecars.get(Offsite.name)
+        return cls(access, spec.deployment.in_containers, image=present.image if present else None, network=spec.name)
 
     def run(self, *arguments: str) -> str:
         """Run a command of `offsite.sh` with an empty repository, and return its output.

@@ -7,13 +7,15 @@ from pathlib import Path
 
 from haop.backup.config import Offsite
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
-from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, VARIABLES, normalised_url, project_variables
+from haop.backup.store.access import PASSWORD, STORE, VARIABLES, is_same_store, normalised_url, project_variables
 from haop.errors import Refused
 from haop.project import ENV, Project, env_file
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 
 _MOST_BYTES = 2**20
+_ASSIGNMENT = re.compile(r"""OFFSITE_[A-Z_]+=(?:'[^']*'|"(?:\\.|[^"\\])*"|\S*)""")
+_FLAT_PRIVATE_KEY = re.compile(r"(-----BEGIN [A-Z ]+-----)([A-Za-z0-9+/=\s]+)(-----END [A-Z ]+-----)")
 _HEADER = """# The recovery file of {name}, written by haop. Keep it secret, and not only on the database's machine.
 # After the loss of that machine, put this file into the application's folder, or into an empty one, and run:
 #
@@ -32,24 +34,35 @@ def variables(project: Project) -> dict[str, str]:
     return project_variables(project.config, project.text(ENV))
 
 
-def update(project: Project) -> bool:
-    """Write the recovery file of a project with a store, if it is missing or outdated. Return whether it was.
+def stored(project: Project) -> dict[str, str]:
+    """Return the variables of a project's recovery file; none if it is missing or cannot be read."""
+    try:
+        return read(path_of(project))
+    except Refused:
+        return {}
 
-    The file of another store or password is set aside: nothing else may open those backups.
+
+def update(project: Project, *, is_tested: bool = False) -> None:
+    """Write the missing recovery file of a project with a store.
+
+    An outdated file is replaced only if the project's values have just opened the store (`is_tested`). The file of
+    another store or password is then set aside: nothing else may open those backups.
     """
     if Offsite.name not in project.spec.sidecars:
-        return False
-    path, wanted = path_of(project), variables(project)
-    content = path.read_bytes() if path.exists() else b""
-    present = _parse(content.decode(errors="replace"))
-    if present == wanted:
-        return False
+        return
+    path, present, wanted = path_of(project), stored(project), variables(project)
+    if present == wanted or (path.exists() and not is_tested):
+        return
     state_file.make_folder(path.parent, mode=0o755)
-    if PASSWORD in present and any(present.get(name) != wanted.get(name) for name in (STORE, ENDPOINT, PASSWORD)):
+    if path.exists() and not opens_same_backups(present, wanted):
         state_file.make_folder(former := FORMER_RECOVERY_FILES.path(project), mode=0o700)
-        state_file.replace(former / f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}-{path.name}", content, mode=0o600)
+        state_file.replace(former / f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}-{path.name}", path.read_bytes(), mode=0o600)
     state_file.replace(path, render(project.spec.name, wanted), mode=0o600)
-    return True
+
+
+def opens_same_backups(first: Mapping[str, str], second: Mapping[str, str]) -> bool:
+    """Return whether the variables of two recovery files have the same store and the same password."""
+    return is_same_store(first, second) and first.get(PASSWORD) == second.get(PASSWORD)
 
 
 def render(name: str, values: Mapping[str, str]) -> str:
@@ -93,9 +106,17 @@ def _quoted(value: str) -> str:
     return '"' + re.sub(r'[\\"$`]', r"\\\g<0>", value) + '"'
 
 
+def _with_line_breaks(text: str) -> str:
+    """Return the assignments of a file that a password manager has made into one line; any other file as it is."""
+    if re.search(r"[\r\n]", text.strip()):
+        return text
+    lines = "\n".join(_ASSIGNMENT.findall(text))
+    return _FLAT_PRIVATE_KEY.sub(lambda key: "\n".join((key[1], *key[2].split(), key[3])), lines)
+
+
 def _parse(text: str) -> dict[str, str]:
     values: dict[str, str] = {}
-    for name, raw in env_file.raw_values(text).items():
+    for name, raw in env_file.raw_values(_with_line_breaks(text)).items():
         # Within double quotes a shell needs a backslash before $ and `, which dotenv would keep.
         plain = re.sub(r"(\\\\)|\\([$`])", r"\1\2", raw) if raw.startswith('"') else raw
         values |= env_file.values(f"{name}={plain}")

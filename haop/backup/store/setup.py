@@ -12,7 +12,7 @@ from haop.backup.config import Offsite
 from haop.backup.repository import Lineage
 from haop.backup.service import OffsiteStore
 from haop.backup.store import recovery_file
-from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_sftp
+from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_same_store, is_sftp
 from haop.backup.store.client import StoreClient
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
@@ -65,12 +65,15 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
         Refused: the test has failed, or the store has anything else than this database's backups.
     """
     present = recovery_file.variables(owner.project) if owner.project else {}
-    is_present = (present.get(STORE), present.get(ENDPOINT, "")) == (access.url, access.endpoint)
-    client = _client(replace(access, password=access.password or secrets.token_urlsafe(32)), owner)
+    is_present = is_same_store(present, access.variables)
+    tested = replace(access, password=access.password or secrets.token_urlsafe(32))
+    client = (
+        StoreClient.for_project(tested, owner.project) if owner.project else StoreClient(tested, owner.in_container)
+    )
     with progress.step("test the offsite store" if writes else "read the offsite store"):
         content, _, identifier = _run(client, "survey").partition(" ")
         if content == "unreadable":
-            raise _unreadable_error(access)
+            raise _unreadable_error(access, is_present=is_present)
         # After an upgrade, a project's store has the identifier of the previous version.
         if content == "backups" and not is_present and identifier != owner.identifier():
             raise Refused(f"--offsite: {access.url} has the backups of another database", hint=_way_out(access))
@@ -90,7 +93,7 @@ def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
     edited = cluster.edited(*planned.access.edits, *consent)
     render.check(edited.project, edited.stack())
     recovery_file.update(cluster.project)  # `.env` may have the only password of the present store
-    recovery_file.update(edited.project)
+    recovery_file.update(edited.project, is_tested=True)
     return save_edits(edited)
 
 
@@ -139,14 +142,6 @@ def _can_restore(store: OffsiteStore, lineage: Lineage, backup: str) -> bool:
     return bool(store.cluster.project.spec.hosts or store.configuration(lineage))
 
 
-def _client(access: StoreAccess, owner: Owner) -> StoreClient:
-    if not owner.project:
-        return StoreClient(access, owner.in_container)
-    spec = owner.project.spec
-    present = spec.sidecars.get(Offsite.name)
-    return StoreClient(access, owner.in_container, image=present.image if present else None, network=spec.name)
-
-
 def _run(client: StoreClient, command: str) -> str:
     try:
         return client.run(command).strip()
@@ -160,9 +155,11 @@ def _run(client: StoreClient, command: str) -> str:
         raise Refused(f"--offsite: {error.message}", hint=f"nothing was changed; check that {check}") from error
 
 
-def _unreadable_error(access: StoreAccess) -> Refused:
+def _unreadable_error(access: StoreAccess, *, is_present: bool) -> Refused:
     backups = f"backups with another {PASSWORD}" if access.password else f"backups, and {PASSWORD} is not set"
     hint = f"for this database's own backups, set their {PASSWORD}; else " + _way_out(access)
+    if is_present:
+        hint = f"set the {PASSWORD} of the recovery file again; a new password needs a new path after --offsite"
     return Refused(f"--offsite: {access.url} has other files, or {backups}", hint=hint)
 
 

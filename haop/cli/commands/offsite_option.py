@@ -8,7 +8,7 @@ import typer
 from haop.adoption.request import command_prefix, folder_in_hints
 from haop.backup import post_restore
 from haop.backup.config import Archive
-from haop.backup.store import recovery_file, setup
+from haop.backup.store import changes, recovery_file, setup
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
 from haop.cli.commands import store_options
 from haop.cli.commands.files_option import FilesSetup
@@ -50,7 +50,7 @@ class OffsiteSetup:
             config = owner.project.root / CONFIG
             hint = Hint(f'add [backup] with repository = "FOLDER" to {config}; then haop up, and repeat this', "up")
             raise Refused(_NO_BACKUPS, hint=hint)
-        present = recovery_file.variables(owner.project) if owner.project else None
+        present = changes.written_variables(owner.project) if owner.project else None
         access = store_options.access(
             self.text, self.base, "--offsite", may_ask=self.may_ask, needs_password=False, of_project=present
         )
