@@ -61,8 +61,7 @@ class WalRun:
     def arguments(self, time: datetime | None = None, lsn: Lsn | None = None, end: Lsn | None = None) -> list[str]:
         """Return the arguments of `backup.sh scan`, to read up to `time` or `lsn`; `end` is the backup's end LSN."""
         until = min(filter(None, (lsn, self.limit)), default=None)
-        moment = f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}" if time else None
-        limits = (str(each or "-") for each in (self.start, end, moment, until))
+        limits = (str(each or "-") for each in (self.start, end, time and scan_time(time), until))
         return ["scan", *limits, *self.runs]
 
 
@@ -115,6 +114,11 @@ class Choice:
             else ""
         )
         return f"{'as much as is left of ' if self.missing else ''}{self.title} ({self.reached}{doubt})"
+
+
+def scan_time(time: datetime) -> str:
+    """Format a time as `backup.sh scan` takes it."""
+    return f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}"
 
 
 def find_route(repository: Repository, target: Target, now: datetime) -> Route:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from haop.backup import choice, repository
+from haop.backup import choice, gaps, repository
 from haop.backup.choice import WalRun
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Backup, Health, History, Lineage, Repository
@@ -53,6 +53,21 @@ def contents(cluster: Cluster) -> Repository:
     Works also while the cluster is down or lost.
     """
     return _fullest_repository(cluster)[1]
+
+
+def restorable_periods(cluster: Cluster) -> Repository:
+    """Return what `contents` does, after reading in the WAL where each restorable period ends."""
+    service = fullest_service(cluster)
+    is_running = cluster.runtime.state(service.name).state is State.RUNNING
+    with started(cluster, service.name):
+        return gaps.with_last_commits(service, service.read(nowait=not is_running))
+
+
+def record_gaps(cluster: Cluster) -> None:
+    """Add the gaps that the running backup services have found to the audit trail."""
+    for service in BackupService.all_of(cluster):
+        found = health(cluster, service.name).gaps
+        gaps.record_events(cluster.project, service.name, gaps.to_report(cluster.project, found))
 
 
 def previous_version_backups(cluster: Cluster, found: Repository) -> Sequence[Lineage]:

@@ -99,8 +99,8 @@ class BackupFeature(Feature):
     def after_replacement(
         self, cluster: Cluster, task: Task, replaced: Replacement, progress: Progress
     ) -> Iterable[str]:
-        """Do a post-restore task if it belongs to the backups: resume archiving, or take the first backup."""
-        from haop.backup import post_restore  # noqa: PLC0415 - see above
+        """Do the backups' part of a post-restore task: resume archiving and vacuum, or take the first backup."""
+        from haop.backup import post_restore, vacuum  # noqa: PLC0415 - see above
 
         if task is Task.ARCHIVE and Archive.name in cluster.project.spec.sidecars:
             post_restore.resume_archive(cluster, progress, is_other_cluster=replaced.is_other_cluster)
@@ -110,6 +110,8 @@ class BackupFeature(Feature):
                 self.after_up(cluster, progress)
         elif task is Task.BACKUP and Archive.name in cluster.project.spec.sidecars:
             post_restore.take_first_backup(cluster, progress)
+        if task is Task.ARCHIVE and replaced.are_older:  # not earlier, because it writes much WAL
+            vacuum.rebuild_visibility_maps(cluster, progress)
         return ()
 
     def has_recovered(self, cluster: Cluster, status: ClusterStatus, task: Task) -> bool:
@@ -175,7 +177,7 @@ def _with_repository_named(spec: ClusterSpec, name: str, finding: Finding) -> Fi
 
 
 def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archive) -> Iterator[Finding]:
-    from haop.backup import commands  # noqa: PLC0415 - see above
+    from haop.backup import commands, gaps  # noqa: PLC0415 - see above
 
     if _shares_disk(cluster, name, archive.repository):
         is_accepted = archive.accept_same_disk or bool(archive.second_host)
@@ -203,6 +205,9 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
             hint=f"haop logs --node {name}",
         )
         raise  # the other findings of backups are unknown, not over
+    found = replace(found, gaps=gaps.to_report(cluster.project, found.gaps))
+    gaps.record_events(cluster.project, name, found.gaps)
+    yield from gaps.findings(found.gaps)
     if promoted_at := planned_work.promotion_within(cluster.project, _CATCHING_UP):
         found = _without_stale_times(found, promoted_at)
     yield from assess(
@@ -221,11 +226,11 @@ FEATURE = BackupFeature()
 def _without_stale_times(found: "Health", promoted_at: datetime) -> "Health":
     """Return the status without the newest backup's time, and without an offsite upload before the promotion.
 
-    Those times are from this machine's last turn as the source.
+    Those times are from this machine's last turn as the source, and so are backups that do not reach the present.
     """
     if found.offsite_synced_at and found.offsite_synced_at < promoted_at:
         found = replace(found, offsite_synced_at=None)
-    return replace(found, newest=None)
+    return replace(found, newest=None, is_cut_off=found.is_cut_off and bool(found.gaps))
 
 
 def _renew_passwords(cluster: Cluster, name: str) -> None:
@@ -269,11 +274,12 @@ def assess(
     yield from _second_writers(found, now)
     if not found.restorable:
         soon = scheduled and not found.backup_error
+        plan = "; a new one is being taken" if found.is_cut_off else "; the first one will be taken now"
         yield Finding(
             code="backup-none",
-            severity=Severity.INFO if soon else Severity.ERROR,
+            severity=Severity.INFO if soon and not found.is_cut_off else Severity.ERROR,
             node=Archive.name,
-            message="no backup can be restored to the present" + ("; the first one will be taken now" if soon else ""),
+            message=f"no backup can be restored to the present{plan if soon else ''}",
             hint="see it: haop backup list" if soon else "take one: haop backup",
         )
     if found.reinitialised:
@@ -303,7 +309,8 @@ def assess(
         )
     # Either can fail alone: WAL may be copied while backups are not.
     late = any(
-        since and now - since > _MAX_OFFSITE_DELAY for since in (found.offsite_synced_at, found.offsite_error_since)
+        since and abs(now - since) > _MAX_OFFSITE_DELAY
+        for since in (found.offsite_synced_at, found.offsite_error_since)
     )
     if late or (found.offsite_error and not found.offsite_synced_at):
         last = (
@@ -340,12 +347,13 @@ def assess(
             message=f"a backup could not be restored for a test: {found.test_error}{held}",
             hint="see what is damaged: haop backup verify; take a new one: haop backup --full",
         )
-    if has_primary and found.current and now - found.current > _MAX_ARCHIVE_DELAY:
+    if has_primary and found.current and abs(now - found.current) > _MAX_ARCHIVE_DELAY:
+        period = f"for {elapsed(found.current, now)}" if found.current < now else "since the clock was set back"
         yield Finding(
             code="backup-behind",
             severity=Severity.ERROR,
             node=Archive.name,
-            message=f"no WAL has arrived in the archive for {elapsed(found.current, now)}: newer writes have no backup",
+            message=f"no WAL has arrived in the archive {period}: newer writes have no backup",
             hint=f"see why: haop logs --node {service}",
         )
     if found.free_share is not None and found.free_share < _MIN_FREE_SHARE:

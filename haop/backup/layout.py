@@ -25,6 +25,7 @@ _ENTRIES = {
     "points": _Entry.HISTORY | _Entry.EARLY,  # restore points
     "undone": _Entry.HISTORY | _Entry.EARLY,  # periods that a restore has taken back
     "damaged": _Entry.HISTORY,  # the names of damaged segments
+    "gaps": _Entry.HISTORY | _Entry.EARLY,  # in the WAL (gaps.sh)
     "drilled": _Entry.HISTORY | _Entry.EARLY,  # the last backup that a drill has restored
     "segment_size": _Entry.HISTORY | _Entry.EARLY,
     "version": _Entry.HISTORY | _Entry.EARLY,  # PostgreSQL's major version

@@ -3,10 +3,11 @@
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from typing import Self
 
 from haop.agent import maintenance
-from haop.backup import choice, other_machine, previous_version
+from haop.backup import choice, clock_steps, other_machine, previous_version
 from haop.backup.before import CommitReader
 from haop.backup.choice import Choice, Route, Target
 from haop.backup.config import Archive
@@ -21,6 +22,7 @@ from haop.state.core import pairing
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
+_CLOCK_MARGIN = timedelta(minutes=1)  # of the backup service's host
 _ATTEMPTS = 4  # each waits some seconds for the archive
 
 
@@ -67,6 +69,10 @@ class Recovery:
         self._damaged: set[str] = set()
         self._archive_lag: str | None = None
         self.choice = self._choose()
+        if self.route.time and repository.has_older_script:
+            self._warn("a clock that was set back is not noticed until haop up has updated the backup service")
+        elif self.route.time:
+            clock_steps.require_one_point(service, repository, self.route, self.choice)
 
     @classmethod
     def plan_for_running(
@@ -136,7 +142,7 @@ class Recovery:
             return False
         if health.complete or not self.choice.open_ended or self.route.history != self.repository.history:
             return False
-        return not (time and health.current and time <= health.current)
+        return not (time and health.current and time <= health.current <= SYSTEM_CLOCK.now() + _CLOCK_MARGIN)
 
     def _has_lost_server(self) -> bool:
         """Return whether a protected container has lost its data or has others, so that no later WAL can arrive."""
@@ -147,6 +153,9 @@ class Recovery:
     def _choose(self) -> Choice:
         for backup in self.route.backups:
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
+                continue
+            if backup.parent and self.repository.has_older_script:  # it would keep stale visibility maps
+                self._warn("incremental backups are not used until haop up has updated the backup service")
                 continue
             self._fetch(backup)
             found = (
@@ -216,7 +225,7 @@ class Recovery:
     def run(self, say: Callable[[str], None], *purpose: str, node: str | None = None) -> Generator[bytes, None, None]:
         """Recover a backup into a separate data directory, and yield the script's output.
 
-        Falls back to an older backup if one is damaged.
+        Falls back to an older backup if one is damaged, or cannot be combined with its parents.
 
         Args:
             say: called with each step.
@@ -229,10 +238,11 @@ class Recovery:
         damaged: list[str] = []
 
         def on_line(line: str) -> None:
-            if line.startswith("haop: "):
-                say(line.removeprefix("haop: "))
-            elif line.removeprefix("damaged ") in self.repository.chain(self.choice.backup):
-                damaged.append(line.removeprefix("damaged "))
+            kind, _, rest = line.partition(" ")
+            if kind == "haop:":
+                say(rest)
+            elif kind in {"damaged", "uncombinable"} and rest in self.repository.chain(self.choice.backup):
+                damaged.append(rest)
 
         if node:
             RESTORING_NODE.write(self.service.cluster.project, node)

@@ -32,8 +32,8 @@ _SEGMENT_SIZES = {str(2**power) for power in range(20, 31)}
 _BACKUP_FILE = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
 _ENDS_AT = re.compile(r"timeline (\d+) of the primary ends at (\S+),")
 # The first word of a line of `backup.sh health`, where it is not plain. Running services of every release print these.
-_REINITIALISED, _SECOND_WRITER = "anew", "rival"
-_OFFSITE_SYNCED, _OFFSITE_ERROR = "copied", "uncopied"
+_OFFSITE_SYNCED, _OFFSITE_ERROR, _SECOND_WRITER = "copied", "uncopied", "rival"
+_HEALTH_FLAGS = {"anew": "reinitialised", "complete": "complete", "unreached": "is_cut_off"}  # and its field
 _HEALTH_TEXTS = {  # with the text field of `Health` that has the rest of the line
     "failed": "backup_error",
     "untried": "test_error",
@@ -183,6 +183,22 @@ class Range:
         return f"{local_time(begin)} to {local_time(max(begin, self.end))}"
 
 
+@dataclass(frozen=True, slots=True)
+class ArchiveGap:
+    """WAL that is missing or damaged between a backup and later WAL: a line of the file `gaps`."""
+
+    found_at: datetime
+    backup: str  # the newest one before the gap
+    last_commit: datetime | None  # that a restore of that backup reaches
+
+    @classmethod
+    def parse(cls, line: str) -> Self:
+        """Parse a line that `record_gap` of `backup.sh` has written; raise `ValueError` if it is damaged."""
+        found_at, backup, _, commit = line.split()
+        _start_time(backup)
+        return cls(_parse_time(found_at), backup, None if commit == "-" else _parse_time(commit))
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
     """The output of `backup.sh health`."""
@@ -192,6 +208,8 @@ class Health:
     complete: bool = False  # the archive has caught up with the primary
     restorable: bool = True  # a backup can be recovered to the present
     newest: datetime | None = None  # the start of the newest such backup
+    is_cut_off: bool = False  # there are backups, and none is restorable
+    gaps: tuple[ArchiveGap, ...] = ()  # the oldest first
     reinitialised: bool = False  # within the last week, although the cluster had an archive before
     offsite_synced_at: datetime | None = None  # the offsite store is complete up to this time
     offsite_backup: str = ""  # the newest backup in the offsite store
@@ -219,12 +237,15 @@ class Repository:
     histories: Mapping[int, History] = field(default_factory=dict)
     restores: tuple[Restore, ...] = ()  # the oldest first
     points: tuple[Point, ...] = ()
+    # By backup: the last commit that its restore reaches, if that is known and is not the present.
+    last_commits: Mapping[str, datetime] = field(default_factory=dict)
     timeline: int = 1  # of the cluster that wrote last
     highest: int = 1  # no new timeline may get this number or a lower one
     segment_bytes: int = 2**24
     health: Health = field(default_factory=Health)
     folder: str = ""  # the path of the repository
     format: int = FORMAT  # of the script's output
+    has_older_script: bool = False  # the service has that of 0.5.0 or older, until the next `haop up`
     empty: bool = False  # or still being filled from the offsite store
     receiving: bool = False  # a running cluster writes to it
     postgres: int | None = None  # the major version; not recorded before format 6
@@ -296,9 +317,10 @@ class Repository:
             )
             if not usable or self.is_standalone(usable[0]):
                 continue
-            end = self.segments[self.history.timeline_of(last, self.segment_bytes), last].written
-            if last == self.numbers(self.history)[-1] and self.health.current:
-                end = max(end, self.health.current)
+            written = self.segments[self.history.timeline_of(last, self.segment_bytes), last].written
+            end, current = self.last_commits.get(usable[-1].id, written), self.health.current
+            if last == self.numbers(self.history)[-1] and current:
+                end = current if self.health.complete else max(end, current)
             begin = min(each.ended for each in usable)
             found.append(Range(begin, max(end, begin), usable))
         return tuple(found)
@@ -358,6 +380,7 @@ def parse(lines: Iterable[str]) -> Repository:
         damaged=frozenset(texts["damaged"]),
         histories=histories,
         points=tuple(_parse_points(texts["points"])),
+        last_commits=dict(_last_commits(texts["gaps"], restores)),
         segment_bytes=size,
         health=parse_health(lines),
         restores=tuple(sorted(restores, key=lambda each: each.at)),
@@ -383,10 +406,10 @@ def parse_health(lines: Iterable[str]) -> Health:
                     values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
                 case ["restorable", *backup]:
                     values |= {"restorable": bool(backup), "newest": _start_time(backup[0]) if backup else None}
-                case [key, _] if key == _REINITIALISED:
-                    values["reinitialised"] = True
-                case ["complete", _]:
-                    values["complete"] = True
+                case [key, _] if key in _HEALTH_FLAGS:
+                    values[_HEALTH_FLAGS[key]] = True
+                case ["gap", *words]:
+                    values["gaps"] = (*values.get("gaps", ()), ArchiveGap.parse(" ".join(words)))
                 case [key, at, *words] if key == _OFFSITE_ERROR:
                     values |= {"offsite_error": " ".join(words), "offsite_error_since": _parse_time(at)}
                 case [key, *words] if key in _HEALTH_TEXTS:
@@ -578,6 +601,15 @@ def _parse_points(lines: Sequence[str]) -> Iterator[Point]:
         with suppress(ValueError):
             lsn, at, name, timeline = line.split()
             yield Point(name, Lsn.parse(lsn), _parse_time(at), int(timeline))
+
+
+def _last_commits(gaps: Sequence[str], restores: Sequence[Restore]) -> Iterator[tuple[str, datetime]]:
+    """Yield the backup and the last commit before each gap, unless a later restore may have continued from there."""
+    for line in gaps:
+        with suppress(ValueError):
+            gap = ArchiveGap.parse(line)
+            if gap.last_commit and not any(each.at > gap.found_at for each in restores):
+                yield gap.backup, gap.last_commit
 
 
 def _parse_restores(lines: Sequence[str]) -> Iterator[Restore]:

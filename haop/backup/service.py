@@ -143,15 +143,15 @@ class BackupService:
             Refused: the service runs with another folder than `haop.toml` names, or with an older haop's script.
         """
         arguments = ("state", *(["alone"] if nowait else []))
-        found = repository.parse(self.run(*arguments).splitlines())
+        found = repository.parse(printed := self.run(*arguments).splitlines())
         if found.format != repository.FORMAT and not self.cluster.project.spec.hosts:  # it runs from `stack/`
             render.update(self.cluster.project, _SCRIPT, self.cluster.stack()[_SCRIPT])
-            found = repository.parse(self.run(*arguments).splitlines())
+            found = repository.parse(printed := self.run(*arguments).splitlines())
         if found.format != repository.FORMAT:
             raise _OlderScript
         if found.folder != self.archive.repository and not self.subrepository:
             raise Refused(f"the backup service still uses {found.folder}", hint=Hint("apply haop.toml: haop up", "up"))
-        return found
+        return replace(found, has_older_script=not any(line.startswith("script ") for line in printed))
 
     def scan(self, arguments: Sequence[str]) -> Scan:
         """Scan archived WAL for the point where a recovery would stop, and for damage.

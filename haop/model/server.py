@@ -1,6 +1,6 @@
 """The replication state of one PostgreSQL server."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 
@@ -23,6 +23,7 @@ class Sender:
     state: str
     sync_state: str
     flush_lsn: Lsn | None = None  # how far that standby has flushed, as it reported
+    pid: int | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -169,6 +169,7 @@ ALERTS = (
     Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive"),
     OTHER,
     TEST,
+    Alert("HaopArchiveGap", "warning", 0, "The WAL archive has a gap", is_notice=True),
     Alert("HaopServiceEdited", "info", 0, "An edit of the adopted service has not reached PostgreSQL", is_notice=True),
     Alert(
         "HaopSettingsAltered",

@@ -25,6 +25,7 @@ from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, commits_wait, health
 from haop.model.server import Server
 from haop.model.service import DiskFacts, Endpoint, ServiceState, State
+from haop.model.settings import ARCHIVE
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
 from haop.model.text import one_line
 from haop.monitoring import expected, messages, tracker
@@ -246,6 +247,11 @@ def _topology(observed: ClusterStatus) -> Topology:
     return frozenset((node.name, node.server.role) for node in observed.reachable)
 
 
+def _archive_session(observed: ClusterStatus) -> int | None:
+    """The process that sends WAL to an archive without a slot. That archive connects again after a gap."""
+    return sender.pid if (sender := observed.sender(ARCHIVE)) else None
+
+
 def _hears_primary(contact: Contact | None) -> bool:
     theirs = contact.theirs if contact and not contact.is_silent else None
     return bool(theirs and theirs.stage is Stage.SOURCE and theirs.position)
@@ -294,7 +300,7 @@ class Sampler:
             stage = pairing.stage_of(project.records) if project.spec.has_link else None
             planned = self._expected()
             self._expected_in_refresh |= planned
-            if (standing := (planned, *_standing(contact))) != self._standing:
+            if (standing := (planned, _archive_session(observed), *_standing(contact))) != self._standing:
                 self._standing, self._is_outdated = standing, True
             if self._refresh_is_due(topology := _topology(observed)):
                 self._is_outdated, self._awaited_since = False, self._awaited_since or time.monotonic()

@@ -173,6 +173,11 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
             for name in ("text", "name", "varchar", '"char"'):
                 self.adapters.register_loader(name, _AnyBytes)
 
+    def leave_running(self, statement: str) -> None:
+        """Send a statement and disconnect. The server runs the statement until it has something to send."""
+        self.pgconn.send_query(statement.encode())
+        self.close()  # libpq first sends what it has buffered
+
     def interrupt(self) -> None:
         """Cancel the statement that another thread runs on this connection; does nothing if there is none."""
         with suppress(psycopg.Error):

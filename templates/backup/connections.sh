@@ -37,7 +37,9 @@ history_of() {  # timeline: the text of its history file, from the primary
     printf '%s' "${answer#*.history }"
 }
 
+own_sender="FROM pg_stat_replication LEFT JOIN pg_replication_slots ON active_pid = pid
+    WHERE coalesce(slot_name, application_name) = '$slot'"
+
 received_lsn() {  # pg_receivewal's write LSN, which it reports once a second; nothing if it is not connected
-    query_primary "SELECT min(write_lsn) FROM pg_stat_replication LEFT JOIN pg_replication_slots ON active_pid = pid
-        WHERE coalesce(slot_name, application_name) = '$slot'" 2>/dev/null
+    query_primary "SELECT min(write_lsn) $own_sender" 2>/dev/null
 }

@@ -21,14 +21,15 @@ backup_chain() {  # ID: the backup and its parents, the oldest first, each with 
 
 restorable_backups() {  # the IDs of those that can be recovered to the present
     segment_size
-    begin=$(continuous_from)
+    begin=$(continuous_runs | awk 'END { print $1 }')
     list_backups | while read -r name _ _ start _ _ _ _ usable; do
         if [ "$usable" = yes ] && [ "$begin" ] && [ "$(($(position "$start") / size))" -ge "$begin" ]; then echo "$name"; fi
     done
 }
 
 newest_restorable() {  # nothing if there is none; a backup that is dated in the future only if there is no other
-    restorable_backups | awk -v now="$(timestamp_ago 0)" '
+    # A segment that is renamed meanwhile may be missing from one listing.
+    { restorable_backups | grep . || restorable_backups; } | awk -v now="$(timestamp_ago 0)" '
         { last = $1 }
         $1 <= now && $1 > newest { newest = $1 }
         END { if (NR) print newest ? newest : last }'

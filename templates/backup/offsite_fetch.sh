@@ -312,7 +312,7 @@ discard() {
         refuse "$repository has backups or WAL: to restore from the offsite store, name an empty folder"
     fi
     cd "$repository"
-    rm -rf backups wal abandoned points undone drilled tried unsound suspect periodic damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
+    rm -rf backups wal abandoned points undone drilled tried unsound suspect periodic gaps damaged segment_size system_identifier version ended relatives README.txt .fetch fetching
 }
 
 has_files() {  # prints a line if the store has restic's repository with the application's files

@@ -1,6 +1,6 @@
 # --- The store: rclone's remote "store", and "closed" for its decrypted content.
 
-metadata='README.txt|segment_size|points|undone|drilled|tried|unsound|suspect|periodic|version|ended'  # at the top of each line
+metadata='README.txt|segment_size|points|undone|drilled|tried|unsound|suspect|periodic|gaps|version|ended'  # at the top of each line
 # The end of the name of an unfinished upload by SFTP. Without --inplace, rclone since 1.63 appends .HASH.partial to a name;
 # SEGMENT.partial is PostgreSQL's. As a regular expression, and as a filter of rclone:
 unfinished='[.](part|[0-9a-z]+[.]partial)' unfinished_files='*.{part,*.partial}'

@@ -1,7 +1,15 @@
 # --- README.txt of the repository.
 
-print_readme() {
-    echo "Backups of the PostgreSQL cluster \"$cluster\". To restore them you need only PostgreSQL $major, tar, and zstd or gzip."
+# The recipe of an earlier release may have been mended since.
+rewrite_former_readmes() {
+    for name in $(former_histories); do
+        if [ ! -s "$repository/former/$name/version" ]; then continue; fi
+        print_readme "$repository/former/$name" "$(cat "$repository/former/$name/version")" | write_file "$repository/former/$name/README.txt"
+    done
+}
+
+print_readme() {  # the repository's folder, its major version
+    echo "Backups of the PostgreSQL cluster \"$cluster\". To restore them you need only PostgreSQL $2, tar, and zstd or gzip."
     cat <<'TEXT'
 
   backups/ID/       a base backup: base.tar.zst or base.tar.gz, or a plain data directory; ID is when it began, in UTC
@@ -24,6 +32,7 @@ to the path of this folder, and IDS to a backup; if it has a parent, to all of i
         pg_verifybackup --no-parse-wal "$id"
     done
     if [ "$id" = "$IDS" ]; then mv "$id" data; else pg_combinebackup -o data $IDS; fi
+    if [ "$id" != "$IDS" ]; then find data/base data/global -name '*_vm*' -delete; fi
     ln -s "$R/wal" archive
     rm -f data/standby.signal data/postgresql.auto.conf
     touch data/recovery.signal
@@ -38,6 +47,10 @@ to the path of this folder, and IDS to a backup; if it has a parent, to all of i
 To stop before the last transaction, add a line such as recovery_target_time = '2026-01-31 12:00:00+00' to data/postgresql.conf.
 Then start the server: postgres -D data. Its log says up to which transaction it has come: PostgreSQL takes damaged WAL for its
 end. "cannot open" there is no error. If it misses a folder, the program that copied R has left out empty ones: create it.
+
+Before PostgreSQL 17.11 and 18.6, a chain has stale visibility maps, with which queries return deleted rows. So the commands delete
+the maps (*_vm); to get new ones, run VACUUM in each database. If pg_combinebackup refuses a chain, or the server then stops
+at "invalid pages", set IDS to the chain's full backup alone.
 
 The roles have the passwords that they had then: POSTGRES_PASSWORD and DATABASE_PASSWORD in .env, if these were not changed.
 
@@ -62,8 +75,8 @@ NAME.part and NAME.HASH.partial are unfinished uploads.
         truncate -s "$(cat segment_size)" "wal/$segment.partial"
     done
 TEXT
-    if [ "$image" ]; then
+    if [ "$image" ] && [ "$2" = "$major" ]; then
         printf '\nWith Docker, this gives you such a shell; /restored must belong to the user of the files here:\n\n'
-        printf '  docker run --rm -it -u postgres -v "%s":/backups:ro -e R=/backups -v /restored:/restored -w /restored %s bash\n' "$repository" "$image"
+        printf '  docker run --rm -it -u postgres -v "%s":/backups:ro -e R=/backups -v /restored:/restored -w /restored %s bash\n' "$1" "$image"
     fi
 }

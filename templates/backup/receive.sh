@@ -1,17 +1,20 @@
 # --- The service: it receives WAL, compresses it, and starts scheduled work.
 
+reconnect=$HAOP_SECRETS/reconnect  # this file ends pg_receivewal, which is then started again
+
 receive() {
     trap 'exit 0' INT TERM
     trap stop_all EXIT
     # README.txt names the version of the backups, which need not be that of this script.
     if [ "$(cat "$repository/version" 2>/dev/null)" = "$major" ]; then init_repository rewrite_readme; else init_repository; fi
+    rewrite_former_readmes 2>/dev/null || true
     rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
     while sleep 10 && script_is_running; do sh "$0" tend || true; done &
     while sleep 30 && script_is_running; do sh "$0" try due 2>/dev/null || true; done &
     if [ "$any_receiver_confirms" ]; then
         while sleep 3 && script_is_running; do advance_slot || true; done &
     fi
-    problem='' failures=0 locked=''
+    problem='' failures=0 locked='' server_run='' connected_at=0 ended_with=0 cuts=0
     while :; do
         begun=$(date +%s)
         init_repository
@@ -46,7 +49,7 @@ init_repository() {
     require_mounted
     require_switched
     if ! mkdir -p "$wal" "$backups"; then refuse "cannot write to $repository: is its disk mounted?"; fi
-    if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { print_readme | write_file "$repository/README.txt"; } 2>/dev/null || true; fi
+    if [ ! -f "$repository/README.txt" ] || [ "${1:-}" ]; then { print_readme "$repository" "$major" | write_file "$repository/README.txt"; } 2>/dev/null || true; fi
 }
 
 stream() {
@@ -64,6 +67,12 @@ stream() {
         receiver_options="$PGOPTIONS -c wal_sender_timeout=$sender_timeout"
         set -- --endpos "$(next_check_of_room)"
     fi
+    count_cuts
+    if [ "$is_slow" ]; then
+        log_line WARNING 'the server has ended the connection again; the disk may be slow, so the timeout is longer for ten minutes'
+        receiver_options="$PGOPTIONS -c wal_sender_timeout=60s"
+    fi
+    rm -f "$reconnect"
     PGOPTIONS=$receiver_options "${bin}pg_receivewal" --no-password --no-loop --status-interval 1 --directory "$wal" "$@" \
         --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "$receiver_name")" &
     receiver=$!
@@ -71,10 +80,25 @@ stream() {
     watcher=$!
     compress_wal 4<&- &
     compressor=$!
-    wait "$receiver" || true
+    ended_with=0
+    wait "$receiver" || ended_with=$?
     kill "$watcher" "$compressor" 2>/dev/null || true
     wait "$compressor" || true  # else it could put a segment back that `prepare` moves to abandoned/
 }
+
+# pg_receivewal does not answer while it waits for the disk, so the short wal_sender_timeout cuts it off, and it begins its
+# segment again. After two early cuts by one run of the server, it gets a long timeout. That is for ten minutes only, because
+# a frozen receiver delays the server's shutdown for as long as its timeout.
+count_cuts() {  # sets is_slow
+    earlier_run=$server_run
+    server_run=$(query_primary 'SELECT pg_postmaster_start_time()' 2>/dev/null) || true
+    if has_streamed_long || [ "$server_run" != "$earlier_run" ]; then cuts=0; fi
+    if [ "$server_run" = "$earlier_run" ] && [ "$ended_with" -eq 1 ]; then cuts=$((cuts + 1)); fi
+    connected_at=$centiseconds is_slow=''
+    if [ "$cuts" -ge 2 ]; then is_slow=yes; fi
+}
+
+has_streamed_long() { read_clock && [ "$((centiseconds - connected_at))" -ge 60000 ]; }
 
 # Advances the slot for a pg_receivewal that does not use it: to the start of the segment that it writes. It has flushed
 # the earlier ones.
@@ -91,10 +115,23 @@ advance_slot() {
 }
 
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
-watch_folder() {  # also stops it when this script has exited, or the disk has no room
+watch_folder() {  # also stops it when this script has exited, the disk has no room, or it has to reconnect
     # shellcheck disable=SC3013,SC2094 # dash and BusyBox have -ef, which starts no program and writes nothing
-    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && has_room 2>/dev/null; do sleep 1 >/dev/null 2>&1 7<&-; done 7<"$wal" || true
+    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && has_room 2>/dev/null && ! must_reconnect; do
+        sleep 1 >/dev/null 2>&1 7<&-
+    done 7<"$wal" || true
     kill "$receiver"
+}
+
+must_reconnect() { [ -e "$reconnect" ] || { [ "$is_slow" ] && has_streamed_long; }; }  # starts no program
+
+# After the clock was set back, pg_receivewal reports no position until the clock has reached the time of its last report.
+reconnect_after_clock_step() {
+    reported_at=$(query_primary "SELECT max(extract(epoch FROM reply_time))::bigint $own_sender" 2>/dev/null) || return 0
+    if [ "${reported_at:-0}" -gt "$(($(date +%s) + 2))" ] && [ ! -e "$reconnect" ]; then
+        log_line WARNING 'the clock was set back, so the receiver connects again' >&2
+        : >"$reconnect"
+    fi
 }
 
 compress_wal() {
@@ -177,6 +214,7 @@ ANSWER
         fi
         sleep 0.1
     done
+    reconnect_after_clock_step
     return 1
 }
 
@@ -185,6 +223,8 @@ tend() {  # every ten seconds
     compare_received
     if ! is_current; then
         if ! has_room 2>/dev/null || disk_space "$repository" | awk '{ exit !($1 < $2 / 50) }'; then prune_unattended "$HAOP_KEEP"; fi  # the disk is full
+        # A receiver that is only behind may stay so for hours.
+        if has_room 2>/dev/null && [ "$(received_lsn)" ]; then run_schedule; fi
         return
     fi
     if [ -z "$unmanaged" ] && ! is_recent "$repository/slots" 5; then

@@ -104,13 +104,16 @@ newest_timeline() {
     echo "$((0x${newest:-0}))"
 }
 
-continuous_from() {  # the number of the segment after the last gap or damage; nothing if there is no WAL
+# Prints the numbers of the first and the last segment of each run without a gap or damage, the oldest first. A run is empty
+# if it begins with a damaged segment, or after the last segment.
+continuous_runs() {
     numbered_segments | awk -v damaged=" $(tr '\n' ' ' 2>/dev/null <"$repository/damaged")" '
         # The rest of a partial segment may never have arrived, unless another timeline has it.
-        NR == 1 || $1 > last + 1 || ($1 > last && !whole) { first = $1 }
-        index(damaged, " " substr($2, 1, 24) " ") { first = $1 + 1 }
+        function print_run(end) { printf "%.0f %.0f\n", first, end }
+        NR == 1 || $1 > last + 1 || ($1 > last && !whole) { if (NR > 1) print_run(last); first = $1 }
+        index(damaged, " " substr($2, 1, 24) " ") { print_run($1 - 1); first = $1 + 1 }
         { whole = ($1 == last && whole) || $2 !~ /partial/; last = $1 }
-        END { if (NR) printf "%.0f\n", first }'
+        END { if (NR) print_run(last) }'
 }
 
 notify_offsite() {  # removed or aside, a name: records it for offsite.sh, which does the same in the store
@@ -153,7 +156,7 @@ print_labelled() {  # a word, a file: prints each line after that word. Most fil
 
 health() {
     # While a backup is taken, the service does not update the file "current".
-    if [ -z "${1:-}" ] && [ "$(find "$repository/current" -mmin +1 2>/dev/null)" ]; then is_current || true; fi
+    if [ -z "${1:-}" ] && [ -f "$repository/current" ] && ! is_recent "$repository/current" 1; then is_current || true; fi
     if [ "$confirmed" ]; then
         echo "current $confirmed"
         echo 'complete yes'
@@ -162,7 +165,10 @@ health() {
     elif [ -f "$repository/current" ]; then
         stat -c 'current %Y' "$repository/current"
     fi
-    echo "restorable $(newest_restorable)"
+    restorable=$(newest_restorable)
+    echo "restorable $restorable"
+    if [ -z "$restorable" ] && [ "$(list_backups)" ]; then echo 'unreached yes'; fi
+    print_labelled gap "$repository/gaps"
     if [ -e "$repository/anew" ] && [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi
     for name in failed untried unsound; do print_labelled "$name" "$repository/$name"; done
     if tests_fail; then echo "held $(held_backup)"; fi
@@ -183,6 +189,7 @@ state() {  # with "alone": without a question to the primary, as for another clu
         echo 'receiving yes'
     fi
     echo "place $repository"
+    echo 'script 11'  # the stored format that this script is for
     if [ -f "$repository/fetching" ] || [ -z "$(find "$wal" "$backups" -type f 2>/dev/null | head -n 1)" ]; then echo 'empty yes'; fi
     former_histories | sed 's/^/former /'
     health checked

@@ -25,7 +25,8 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #   table ...               see table.sh; the data directory is deleted
 #   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
 #
-# If a backup differs from its manifest, it prints the line "damaged ID" to standard error.
+# To standard error it prints the line "damaged ID" if a backup differs from its manifest, and "uncombinable ID" if
+# that backup cannot be used with its parents.
 recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest number of a timeline, purpose
     folder=$HAOP_PLACE id=$1 line=$2 stop=$3
     export HAOP_FORK="$4" HAOP_HIGHEST="$5"
@@ -53,9 +54,12 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     if type flock >/dev/null 2>&1; then flock -s 7; fi
     require_unpacker
     kill_leftover_server
+    # A standby goes on with WAL that may refer to the maps, so it cannot do without them.
+    if [ "$purpose" = standby ] && may_have_stale_maps; then refuse_chain 'its visibility maps may be stale'; fi
     assemble
     progress 'replay WAL'
     replay
+    if may_have_stale_maps; then delete_maps; fi
     if [ "$purpose" = standby ]; then
         mv "$folder/recovery.signal" "$folder/standby.signal"
     else
@@ -63,9 +67,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
         find_superuser
         "$@"
         if [ "$purpose" = table ]; then return; fi  # `clean_up_restore` ends the server without a checkpoint
-        kill -INT "$server"
-        wait "$server"
-        server=
+        stop_server
     fi
     case $purpose in
         primary | separate | standby) finish "${2:-}" ;;
@@ -104,15 +106,44 @@ assemble() {  # a data directory as it was when the backup was taken
     if [ "$#" -eq 1 ]; then
         mv "$1" "$folder"
     else
-        if [ "$combines_by_links" ]; then set -- --link "$@"; fi
-        "${bin}pg_combinebackup" --no-sync --no-manifest --output "$folder" "$@" 2>"$private/log" &
-        wait_throttled || refuse "pg_combinebackup failed: $(error_of "$(cat "$private/log")")"
+        combine "$@"
     fi
     rm -rf "$folder.parts" "$folder/backup_manifest"
     # Programs that copy a repository may leave out empty folders, and modes.
     chmod 0700 "$folder"
     for part in commit_ts dynshmem logical/mappings logical/snapshots notify replslot serial snapshots stat stat_tmp \
         subtrans tblspc twophase wal/archive_status; do mkdir -p "$folder/pg_$part"; done
+}
+
+combine() {  # the folders of a chain, the oldest first
+    if [ "$combines_by_links" ]; then set -- --link "$@"; fi
+    "${bin}pg_combinebackup" --no-sync --no-manifest --output "$folder" "$@" 2>"$private/log" &
+    if wait_throttled; then return; fi
+    # pg_combinebackup has deleted its output, so the disk has room again.
+    if grep -qE 'No space left|quota exceeded|wrote [0-9]+ of' "$private/log"; then refuse "the disk of $folder is full: free some space"; fi
+    refuse_chain "$(error_of "$(cat "$private/log")")"
+}
+
+refuse_chain() {  # the reason
+    echo "uncombinable $id" >&2
+    refuse "backup $id cannot be combined with its parents: $1"
+}
+
+# Whether an incremental backup of the chain lacks the label of has_whole_maps. backup_label is the first file of an archive.
+may_have_stale_maps() {
+    for part in $(backup_chain "$id" | sed '1d; s/ .*//'); do
+        archive=$(stored_path "$backups/$part/base.tar") || return 0
+        if ! unpack "$archive" 2>/dev/null | head -c 2048 | grep -aq '^LABEL: .* whole-maps'; then return 0; fi
+    done
+    return 1
+}
+
+# A stale visibility map lets index-only scans return deleted rows. PostgreSQL works without maps, and VACUUM makes new ones.
+# They stay until the end of the replay, which needs their pages if full_page_writes was off.
+delete_maps() {
+    stop_server
+    find "$folder/base" "$folder/global" "$folder/pg_tblspc" -type f '(' -name '*_vm' -o -name '*_vm.*' ')' -exec rm {} +
+    start_server
 }
 
 extract() {  # ID, destination
@@ -216,6 +247,10 @@ replay() {
     # Else the first read of each replayed page would write it to the WAL, for its hint bits.
     if [ "$purpose" = table ]; then echo 'full_page_writes = off' >>"$private/conf"; fi
     keep_loadable_libraries
+    start_server
+}
+
+start_server() {  # returns when it accepts connections; for a standby, when it has replayed the WAL and has stopped
     # shellcheck disable=SC2016 # the shell of restore_command expands it
     HAOP_SCRIPT=$0 "${bin}postgres" -D "$folder" -c "config_file=$private/conf" -c "hba_file=$private/hba" -c ident_file=/dev/null \
         -c listen_addresses= -c "unix_socket_directories=$private" -c hot_standby=off -c fsync=off \
@@ -236,6 +271,12 @@ replay() {
             refuse "the disk of $folder is full, but for the database's reserve: free some space"
         fi
     done
+}
+
+stop_server() {
+    kill -INT "$server"
+    wait "$server"
+    server=
 }
 
 # Replay is half as fast if its pages do not fit into the buffers. Prints the settings for an eighth of the available

@@ -118,22 +118,30 @@ dump_from() {  # LSN, options
     "${bin}pg_waldump" "$@" --path "$work" --start "$start" "$(segment_name 1 "$(position "$start")")" "$(segment_name 1 "$((last * size))")"
 }
 
+# For awk: whether a line of pg_waldump ends or prepares a transaction; sets its description text, its time at, and its LSN begins.
+# shellcheck disable=SC2016 # a program for awk
+transaction_end='
+    function is_transaction_end() {
+        text = substr($0, index($0, "desc: ") + 6)
+        if ($1 != "rmgr:" || text !~ /^(COMMIT|ABORT|PREPARE)/) return 0
+        # The name of a prepared transaction may look like a time.
+        if (match(text, /^PREPARE gid .*: [0-9][0-9][0-9][0-9]-/)) text = substr(text, RLENGTH - 4)
+        if (!match(text, /[0-9]+-[0-9]+-[0-9]+ [0-9]+:[0-9]+:[0-9]+[.][0-9]+/)) return 0
+        at = substr(text, RSTART, RLENGTH)
+        begins = substr($0, index($0, "lsn: ") + 5, 18); sub(/,.*/, "", begins)
+        return 1
+    }
+    function iso(moment) { sub(/ /, "T", moment); return moment }'
+
 transactions() {
-    dump_from "$from" --rmgr Transaction | awk -v time="$until_time" -v lsn="$until_lsn" "$position_of"'
+    dump_from "$from" --rmgr Transaction | awk -v time="$until_time" -v lsn="$until_lsn" "$position_of$transaction_end"'
         BEGIN { stop = commit = "-"; sub(/T/, " ", time); if (lsn != "-") limit = position(lsn) }
-        $1 == "rmgr:" {
-            text = substr($0, index($0, "desc: ") + 6)
-            if (text !~ /^(COMMIT|ABORT|PREPARE)/) next
-            # The name of a prepared transaction may look like a time.
-            if (match(text, /^PREPARE gid .*: [0-9][0-9][0-9][0-9]-/)) text = substr(text, RLENGTH - 4)
-            if (!match(text, /[0-9]+-[0-9]+-[0-9]+ [0-9]+:[0-9]+:[0-9]+[.][0-9]+/)) next
-            at = substr(text, RSTART, RLENGTH)
-            begins = substr($0, index($0, "lsn: ") + 5, 18); sub(/,.*/, "", begins)
+        is_transaction_end() {
             if ((time != "-" && at > time) || (limit && position(begins) >= limit)) { later = begins; exit }
             stop = begins
             if (text ~ /^COMMIT/) commit = at
         }
-        END { sub(/ /, "T", commit); print stop, commit, later }'
+        END { print stop, iso(commit), later }'
 }
 
 records_of_backup() {

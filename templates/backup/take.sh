@@ -21,6 +21,7 @@ take() {  # prints the new backup's line of list_backups
         list_backups | grep "^$(newest_restorable) "
         return
     fi
+    record_gap || true  # the new backup would hide it
     rm -rf "$backups"/.[0-9]*
     id=$(timestamp_ago 0)
     if [ -e "$backups/$id" ]; then  # two in one second
@@ -33,10 +34,11 @@ take() {  # prints the new backup's line of list_backups
     if [ "$spaces" ]; then refuse "tablespaces cannot be backed up ($spaces): move their tables to pg_default"; fi
     parent=$(newest_restorable)
     # An incremental backup reads only changed blocks, so it is taken from the primary. A standby would first have to wait for a checkpoint.
-    if [ -z "$incremental_backups" ] || [ "${1:-}" = full ] || [ -z "$parent" ] || is_in_future "$parent" ||
-        ! base_backup read-write --incremental "$backups/$parent/backup_manifest"; then
+    if [ "${1:-}" = full ] || ! can_be_parent "$parent" || ! incremental_backup; then
+        label=$id
         # The first backup is taken from the primary: a standby's may need WAL from before the start of the archive.
-        if [ "$parent" ]; then base_backup prefer-standby; else base_backup read-write; fi
+        # Without full_page_writes, a standby refuses.
+        if [ "$parent" ] && [ "$(query_primary 'SHOW full_page_writes')" != off ]; then base_backup prefer-standby; else base_backup read-write; fi
         parent=-
     fi
     ended=$(now)
@@ -46,15 +48,39 @@ take() {  # prints the new backup's line of list_backups
     fi
     end=$(manifest_field End-LSN | head -n 1) timeline=$(manifest_field Timeline | head -n 1)
     await_received "$timeline" "$end"
+    start=$(manifest_field Start-LSN | tail -n 1)
+    is_continuous_from "$start" || is_continuous_from "$start" || refuse "$gap_in_backup"  # see newest_restorable
     record_names || true  # not earlier: a list needs all later WAL, and that before the first backup is pruned
     sync "$new"/* "$new"
-    echo "$id $parent $timeline $(manifest_field Start-LSN | tail -n 1) $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
+    echo "$id $parent $timeline $start $end $(manifest_field Size | awk '{ sum += int(($1 + 4095) / 4096) * 4 } END { printf "%.0f", sum }') $ended" |
         write_file "$backups/$id.info"
     if [ "$unmanaged" ]; then echo "$digest" | write_file "$backups/$id.settings"; fi
     mv "$new" "$backups/$id"
     sync "$backups"
     rm -f "$repository/failed"
     list_backups | grep "^$id "
+}
+
+# A later backup that cannot be used may have been uncombinable, and so would this one be. A restore changes files without WAL.
+can_be_parent() {  # ID
+    [ "$incremental_backups" ] && [ "$1" ] && ! is_in_future "$1" || return 1
+    read -r last _ parent_timeline _ <<LAST
+$(list_backups | tail -n 1)
+LAST
+    [ "$last" = "$1" ] && ! printf '%s\n' "$history" | awk -v first="$parent_timeline" '$1 >= first + 0' | grep -q 'haop restore '
+}
+
+incremental_backup() {
+    label=$id
+    if has_whole_maps; then label="$id whole-maps"; fi
+    base_backup read-write --incremental "$backups/$parent/backup_manifest"
+}
+
+# Older minor versions do not name the visibility map's blocks in the WAL, so an incremental backup misses their changes. The
+# version that wrote the WAL since the parent is known only if one run of this server has written all of it.
+has_whole_maps() {
+    [ "$parent_timeline" = "$timeline" ] && [ "$(query_primary "SELECT current_setting('server_version_num')::int >= $whole_maps_from
+        AND pg_postmaster_start_time() < '$parent'")" = t ]
 }
 
 manifest_field() {  # name; the manifest has one WAL range for each timeline, the newest first
@@ -78,7 +104,7 @@ base_backup() {  # target_session_attrs, further options
 copy_server() {  # target_session_attrs, further options
     from=$1
     shift
-    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$id${unmanaged:+ unmanaged}" --no-sync "$@"
+    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$label${unmanaged:+ unmanaged}" --no-sync "$@"
     rm -rf "$new"
     # The server spends less on compressing the data than on encrypting them for TLS, and with a worker it keeps
     # reading meanwhile. Not every build has zstd.
@@ -109,10 +135,15 @@ await_received() {  # timeline, LSN: a backup cannot be restored without the WAL
         now=$(received_lsn) || true
         if [ "$now" ] && [ "$(position "$now")" -ge "$(position "$2")" ]; then return; fi
         if [ "$now" = "$last" ]; then tries=$((tries + 1)); else last=$now tries=0; fi
+        if [ "$((tries % 100))" -eq 20 ]; then reconnect_after_clock_step; fi
         if [ "$tries" -gt 600 ]; then refuse "WAL does not arrive: the backup needs it until $2"; fi
         sleep 0.1
     done
 }
+
+gap_in_backup='the archive has missed WAL that this backup needs; is the disk of the backups too slow?'
+
+is_continuous_from() { [ "$(($(position "$1") / size))" -ge "$(continuous_runs | awk 'END { print $1 + 0 }')" ]; }  # LSN
 
 # Prints full or changes if a backup is due: there is none to restore, or one of the day's times has passed since the last.
 due_backup() {
@@ -144,10 +175,11 @@ settings_need_backup() {
 }
 
 run_schedule() {
-    if is_recent "$repository/checked" 1 || is_recent "$repository/failed" 10 ||
-        ! lock_backups; then return; fi
-    kind=$(due_backup)
+    if is_recent "$repository/checked" 1 || ! lock_backups; then return; fi
     touch "$repository/checked"
+    if [ -z "$HAOP_TIMES" ] || is_recent "$repository/failed" 10; then record_gap || true; fi  # else `take` does
+    if is_recent "$repository/failed" 10; then return; fi
+    kind=$(due_backup)
     if [ "$kind" ]; then
         take_scheduled "$repository/scheduled"
     elif settings_need_backup; then

@@ -168,7 +168,8 @@ skip_gap() {
     found=$(query_primary "SELECT count(*) FROM pg_ls_waldir() WHERE name = '$wanted'") || return 1
     if [ "$found" -gt 0 ]; then return; fi
     log_line WARNING "the primary no longer has the WAL from $(lsn_of "$next") to $reserved: no restore to that time is possible"
-    start_receiving_at "$reserved_timeline" "$(position "$reserved")"
+    start_receiving_at "$reserved_timeline" "$(position "$reserved")" || return 1
+    rm -f "$repository/checked"  # the schedule takes a backup at once
 }
 
 # pg_receivewal ignores compressed files, but needs the newest segment to find where to resume.

@@ -71,6 +71,22 @@ def test_backup_from_the_future_does_not_count_for_the_schedule(backups, ages, d
     assert backups.run("due_backup") == due
 
 
+@pytest.mark.parametrize("cause", ["deleted", "damaged"])
+def test_any_gap_after_the_newest_backup_is_recorded_once_and_ends_the_pause_after_a_failure(backups, cause):
+    name = backups.add(1)
+    for number in (3, 4):
+        (backups.home / "wal" / f"{Lsn(number * SIZE).segment(1, SIZE)}.gz").write_text(name)
+    assert backups.run("record_gap") == []
+    assert backups.read().health.gaps == ()
+    lost = Lsn(3 * SIZE).segment(1, SIZE)
+    backups.run(f"rm $wal/{lost}.gz" if cause == "deleted" else f"damaged {lost}")
+    (backups.home / "failed").touch()
+    assert "take a scheduled backup (full)" in backups.run("last_commit_of_run() { :; }; run_schedule")[0]
+    backups.run("record_gap")
+    health = backups.read().health
+    assert ([each.backup for each in health.gaps], health.is_cut_off) == ([name], True)
+
+
 def test_marks_from_the_future_delay_neither_backups_nor_tests(backups):
     for name in ("checked", "failed", "tried", "untried"):
         (backups.home / name).touch()

@@ -116,7 +116,7 @@ def test_repository_readme_restores_an_incremental_chain(shared, folder):
     assert rows_by_readme(shared, repository(shared), ids, folder) == rows(shared)
 
 
-def rows_by_readme(cluster, place, ids, folder):
+def rows_by_readme(cluster, place, ids, folder, statement="TABLE public.ledger"):
     """Restore the repository at `place` into the folder as its README.txt says, and return the rows."""
     text = (place / "README.txt").read_text()
     steps = textwrap.dedent(re.search(r"(?ms)^    for id in.*?^    END\n", text)[0])
@@ -127,7 +127,7 @@ def rows_by_readme(cluster, place, ids, folder):
     subprocess.run(("sh", "-euc", steps), check=True, **how)
     with subprocess.Popen(("postgres", "-D", "data", "-k", folder, "-h", ""), **how) as server:
         try:
-            psql = ("psql", "-XAt", "-h", folder, "-U", "postgres", "-d", "shop", "-c", "TABLE public.ledger")
+            psql = ("psql", "-XAtq", "-h", folder, "-U", "postgres", "-d", "shop", "-c", statement)
             environment["PGPASSWORD"] = cluster.secrets.postgres_password
             found = wait_until(
                 lambda: subprocess.run(psql, capture_output=True, text=True, check=False, **how).stdout,

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 
 from haop.backup import from_backup, post_restore
 from haop.backup.choice import Scan, Target, choose, find_route, wal_run
+from haop.backup.clock_steps import Crossing, candidates
 from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
 from haop.backup.from_backup import Origin
@@ -271,8 +272,52 @@ def test_archive_health_gives_backup_findings() -> None:
     (finding,) = assess(wal_alone, NOW + timedelta(hours=10), has_primary=True, scheduled=True)
     assert (finding.code, "AccessDenied" in finding.message) == ("offsite-failed", True)
     none = health("restorable")
-    assert [f.severity for f in assess(none, NOW, has_primary=True, scheduled=True)] == [Severity.INFO]
-    assert [f.severity for f in assess(none, NOW, has_primary=True, scheduled=False)] == [Severity.ERROR]
+    assert [f.severity for f in assess(none, NOW + timedelta(hours=10), has_primary=True, scheduled=True)] == [
+        Severity.INFO
+    ]
+    assert [f.severity for f in assess(none, NOW + timedelta(hours=10), has_primary=True, scheduled=False)] == [
+        Severity.ERROR
+    ]
+
+
+@pytest.mark.parametrize(
+    ("lines", "codes"),
+    [
+        (["restorable", "unreached yes"], ["backup-none"]),  # although the schedule will take a backup
+        ([f"current {seconds(12)}"], ["backup-behind"]),  # the clock was set back since
+        ([f"copied {seconds(12)}"], ["offsite-failed"]),
+    ],
+)
+def test_backups_that_do_not_reach_the_present_are_an_error(lines, codes):
+    found = [*assess(health(*lines), NOW + timedelta(hours=10), has_primary=True, scheduled=True)]
+    assert [(each.code, each.severity) for each in found] == [(code, Severity.ERROR) for code in codes]
+
+
+def test_period_before_a_gap_ends_with_its_recorded_commit_also_in_a_store():
+    commit = NOW + timedelta(hours=3, minutes=20)
+    found = parse(listing(f"text gaps {seconds(6)} {CHANGES} 6 {commit:%Y-%m-%dT%H:%M:%S.%f}", "text gaps torn"))
+    assert [each.end for each in found.ranges] == [commit, NOW + timedelta(hours=10)]
+
+
+@pytest.mark.parametrize(
+    ("minutes", "points"),
+    [
+        ([1, 11, 12], [1]),
+        ([1, 2], [None]),
+        ([1, 10.01, 9.99, 10.02], [1]),  # concurrent commits
+        ([1, 120, 3, 11], [1, 3]),  # the clock was ahead for a while
+        ([1, 120, 11], [1, 2]),  # and the next commit is after the target
+        ([1, 120, 3], [1, None]),
+        ([1, 600], [1, None]),  # no commit has followed the correction
+        ([1, 11, -120, 14], [1, 3]),  # the clock was behind for a while
+        ([1, 11, 120, 13], [1]),  # the wrong time came after the target
+        ([1, 120, 3, 120, 5, 11], [1, 3, 5]),
+    ],
+)
+def test_each_passage_of_a_time_target_is_a_candidate(minutes, points):
+    commits = [Crossing(Lsn(at + 1), NOW + timedelta(minutes=each), None) for at, each in enumerate(minutes)]
+    found = candidates(commits, NOW + timedelta(minutes=10), NOW + timedelta(minutes=200))
+    assert found == [None if at is None else commits[at] for at in points]
 
 
 @pytest.fixture(scope="module")

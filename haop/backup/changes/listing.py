@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
-from haop.backup import choice, commands
+from haop.backup import choice, clock_steps, commands
 from haop.backup.changes import names, start
 from haop.backup.changes.classify import Classifier
 from haop.backup.changes.model import Change, Listing, Query, TableName, Transaction, Unread, by_commit
@@ -232,7 +232,11 @@ class _Search:
         return last_commit, end
 
     def _read(self, history: History, wal: WalRun, first: int, fork: int, say: Callable[[str], None]) -> Reading:
-        reading = self._reading(history, wal, first, self._query.until, say)
+        until, rest = self._query.until, start.starting_at(wal, Lsn(first), self._found.segment_bytes)
+        # After a clock was set back, later WAL has commits of the period again.
+        if until and (self._found.has_older_script or clock_steps.runs_backwards(self._service, rest, until)):
+            until = None
+        reading = self._reading(history, wal, first, until, say)
         self.changes.append(Classifier(reading, self._query, partial(self._locate, history, fork, wal.limit)).changes())
         if times := [each.time for each in reading.transactions if each.is_unexplained]:
             reason = "a database's catalogue was rewritten by VACUUM FULL before its names were recorded"

@@ -96,7 +96,7 @@ def list_backups(
     if offsite or store_time:
         listed = results.offsite(commands.offsite_contents(cluster, store_time))
     else:
-        repository = commands.contents(cluster)
+        repository = commands.restorable_periods(cluster)
         listed = results.backups(repository, commands.previous_version_backups(cluster, repository))
     show(results.with_files(listed, None if store_time else files.status(cluster), SYSTEM_CLOCK.now()), as_json)
 

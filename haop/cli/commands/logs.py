@@ -1,6 +1,7 @@
 """logs, events: server logs and the audit trail."""
 
 import re
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -9,10 +10,12 @@ import typer
 from haop.cli import values
 from haop.cli.opening import load_project, open_cluster
 from haop.cli.options import JsonOption, node_argument, node_option
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
     from datetime import datetime
+
+    from haop.project import Project
 
 SinceOption = Annotated[
     str | None, typer.Option(metavar="TIME", help='Only entries since then: 10m, 1h30m, 14:00, "yesterday 14:00".')
@@ -94,7 +97,20 @@ def events(
 
     project, warn = load_project(ctx), partial(typer.secho, fg="yellow", err=True)
     start, end = _period(since, until)
+    _record_archive_gaps(project)
     show_events(project.spec, logs.events(project, since=start, until=end, last=last, warn=warn), as_json)
+
+
+def _record_archive_gaps(project: "Project") -> None:
+    """Complete the audit trail. Without alerts, nothing may have asked the backup service since it found a gap."""
+    from haop.backup.config import archives
+
+    if archives(project.spec.sidecars):
+        from haop.backup import commands
+        from haop.cluster import Cluster
+
+        with suppress(HaopError, OSError):  # the audit trail must be readable while nothing runs
+            commands.record_gaps(Cluster.of(project))
 
 
 def _period(since: str | None, until: str | None) -> "tuple[datetime | None, datetime | None]":

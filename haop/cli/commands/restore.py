@@ -236,7 +236,7 @@ def copy(
       haop copy ../rehearsal --offsite --to-time "2026-01-31 12:00"
       haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
-    from haop.backup import staging_cluster
+    from haop.backup import staging_cluster, vacuum
     from haop.backup.request import start_staging_cluster
     from haop.cli.output import restore as results
     from haop.operations.init import InitOptions
@@ -253,6 +253,7 @@ def copy(
     source = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     cluster, recovery = staging_cluster.create(source, where, options, request, Terminal(), offsite=offsite)
     assessment = start_staging_cluster(source, cluster, Terminal())
+    vacuum.rebuild_visibility_maps(cluster, Terminal())
     _warn([finding.message for finding in unlogged.warnings(cluster, "in the copy")])
     if servers := staging_cluster.foreign_servers(cluster):
         Terminal().warn(
