@@ -39,7 +39,7 @@ def with_working_password(cluster: Cluster, progress: Progress) -> Cluster:
     earlier = [each for each in (applied, recovery_file.stored(project)) if {STORE, PASSWORD} <= each.keys()]
     password = next((each for each in earlier if is_same_store(each, wanted)), wanted)[PASSWORD]
     if len(candidates := dict.fromkeys(each[PASSWORD] for each in (wanted, *earlier))) > 1:
-        with tolerated(f"the {PASSWORD} of {ENV} cannot be tested"), progress.step("test the offsite store's password"):
+        with tolerated(f"the {PASSWORD} of {ENV} cannot be tested"), progress.step("read the offsite store"):
             password = next((each for each in candidates if _fits(project, {**wanted, PASSWORD: each})), password)
     if password == cluster.secrets.values[PASSWORD]:
         return cluster
