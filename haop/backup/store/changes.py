@@ -73,7 +73,7 @@ def verify(cluster: Cluster, progress: Progress) -> Iterator[Finding]:
             code="offsite-not-opened",
             severity=Severity.INFO,
             node=Offsite.name,
-            message=f"haop could not open the offsite store, so {result}: {error.message}",
+            message=f"the offsite store could not be opened, so {result}: {error.message}",
             hint=Hint("correct [offsite] in haop.toml or the key in .env, or wait for the store; then: haop up", "up"),
         )
         return
