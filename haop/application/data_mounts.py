@@ -52,13 +52,15 @@ def classify_mounts(
         source = limits.bound.get(site.locate(mount.source), mount.source)
         location = site.real(source)
         if reason := _omission_reason(mount, location, limits):
-            omitted[mount.name] = reason
+            is_lost = reason == Omission.DATABASE_DATA and is_written(mount.name, declared)
+            omitted[mount.name] = Omission.AMONG_DATA if is_lost else reason
         elif mount.source in sockets:
             omitted[mount.name] = Omission.DATABASE_SOCKET
         elif mount.is_file or is_file(location):
             rest.append((mount.name, location, Omission.SINGLE_FILE))
         elif mount.service and mount.service not in declared.services:
-            rest.append((mount.name, location, Omission.ONLY_DATABASE))
+            reason = Omission.DATABASE_DATA if limits.has_data(location) else Omission.ONLY_DATABASE
+            rest.append((mount.name, location, reason))
         else:
             new = DataMount(mount=mount, location=location, leads_to=resolve_links(source, limits.folder))
             known = by_location.get(location, new)
@@ -71,6 +73,16 @@ def classify_mounts(
         if not any(is_in(location, each) for each in by_location):
             omitted.setdefault(name, reason)
     return tuple(by_location.values()), omitted
+
+
+def is_written(name: str, declared: DeclaredProject) -> bool:
+    """Return whether a service other than the database may write to the mount of this name."""
+    return any(
+        os.path.normpath(volume["target"]) == mount.target and not volume.get("read_only")
+        for mount in declared.mounts
+        if mount.name == name
+        for volume in declared.services.get(mount.service, {}).get("volumes", ())
+    )
 
 
 def is_anonymous(volume: str) -> bool:

@@ -6,12 +6,13 @@ import re
 import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from haop.application import declared
 from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
 from haop.application.omissions import Omission
 from haop.docker.containers import IDENTITY, Containers
 from haop.docker.engine import translate_errors
@@ -47,6 +48,24 @@ class MountLimits:
     homes: Collection[str]
     volume_prefixes: tuple[str, ...]  # of the cluster's volumes, which may not exist yet
     bound: Mapping[str, str]  # the existing volumes that stand for a folder
+    closed_prefixes: tuple[str, ...] = ()  # the beginnings of further paths of the database
+
+    def with_data(self, data: DataDirectory) -> Self:
+        """Return the limits with the database's files closed. The rest of their volume is open."""
+        tops = _path_variants([data.volume, *([self.bound[data.volume]] if data.volume in self.bound else [])])
+        closed = {
+            path: why for path, why in self.closed.items() if not (path in tops and why == Omission.DATABASE_DATA)
+        }
+        paths = _path_variants(path for top in tops for path in data.paths(top))
+        return replace(
+            self,
+            closed=closed | dict.fromkeys(sorted(paths), Omission.DATABASE_DATA),
+            closed_prefixes=tuple(sorted({*self.closed_prefixes, *(p for top in tops for p in data.prefixes(top))})),
+        )
+
+    def has_data(self, location: str) -> bool:
+        """Return whether the database has files below a folder, or in a volume."""
+        return any(why == Omission.DATABASE_DATA and is_below(each, location) for each, why in self.closed.items())
 
     def why_not(self, location: str) -> str | None:
         """Return why a folder or a volume must not be synced; None if it may be."""
@@ -74,7 +93,7 @@ class MountLimits:
 
 
 def detect_limits(
-    root: Path, spec: ClusterSpec, project: ComposeProject, *, data_volume: str | None, repositories: Iterable[str]
+    root: Path, spec: ClusterSpec, project: ComposeProject, *, data: DataDirectory | None, repositories: Iterable[str]
 ) -> MountLimits:
     """Return the paths and volumes that file sync must not read or write on this machine.
 
@@ -82,23 +101,20 @@ def detect_limits(
         root: the project folder of the cluster, which need not exist yet.
         spec: that cluster.
         project: the application.
-        data_volume: the volume or folder in which the application's database service had its data.
+        data: where the application's database service had its data.
         repositories: the folders and volumes with haop's backups.
     """
     spec, folder = spec.whole or spec, os.path.realpath(project.folder)
     docker_root, volumes = _docker_root_and_volumes()
     bound, closed = {}, dict(_shared_file_systems())
-    for volume in volumes:
-        name, options = volume["Name"], volume.get("Options") or {}
+    for each in volumes:
+        name, options = each["Name"], each.get("Options") or {}
         if device := declared.bound_folder(options):
             bound[name] = os.path.realpath(device)
-        if storage := declared.storage_of(volume["Driver"], options):
+        if storage := declared.storage_of(each["Driver"], options):
             closed[name] = storage_omission(storage)
-        if IDENTITY in (volume.get("Labels") or {}):
+        if IDENTITY in (each.get("Labels") or {}):
             closed[name] = Omission.HAOP_FILES
-    data = [each for each in (data_volume, *spec.application.volumes.values()) if each]
-    data += [bound[each] for each in data if each in bound]
-    closed |= dict.fromkeys(_path_variants(data), Omission.DATABASE_DATA)
     closed |= dict.fromkeys(
         _path_variants([root, directory.ROOT, *adopted_projects(Path(folder))]), Omission.HAOP_FILES
     )
@@ -107,14 +123,17 @@ def detect_limits(
         [Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)]
     )
     of_homes = (Path(home, name) for home in homes for name in _PRIVATE_HOME_ENTRIES)
-    return MountLimits(
+    limits = MountLimits(
         folder=folder,
         closed=closed,
-        system=_path_variants([*_SYSTEM_TREES, docker_root, sys.prefix, *of_homes]),
-        homes=homes,
+        system=sorted(_path_variants([*_SYSTEM_TREES, docker_root, sys.prefix, *of_homes])),
+        homes=sorted(homes),
         volume_prefixes=(f"{spec.name}_", spec.application.endpoint_volume),
         bound=bound,
     )
+    for volume in spec.application.volumes.values():
+        limits = limits.with_data(DataDirectory(volume))
+    return limits.with_data(data) if data else limits
 
 
 def storage_omission(kind: str) -> str:

@@ -17,6 +17,7 @@ class Omission(StrEnum):
     SOCKET = "a socket"
     DATABASE_SOCKET = "the database's socket"
     DATABASE_DATA = "the database's data"
+    AMONG_DATA = "PostgreSQL's data directory has it"
     SYSTEM_PATH = "a system path"
     USER_HOME = "a user's home"
     HAOP_FILES = "haop's own"
@@ -26,4 +27,4 @@ class Omission(StrEnum):
 
 
 # The other mounts that cannot be copied have no files of the application: sockets, system paths, shared storage.
-WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME}
+WITH_FILES = {Omission.UNDECLARED, Omission.ANONYMOUS, Omission.SINGLE_FILE, Omission.USER_HOME, Omission.AMONG_DATA}

@@ -1,16 +1,20 @@
-"""Finds the application's files that would be lost with their machine."""
+"""Finds the application's files that would be lost with their machine, or that other users can read."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
 
 from haop.application import data_mounts, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
+from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation
 from haop.application.mount_names import excluded_in, is_excluded
 from haop.application.omissions import WITH_FILES
 from haop.application.override import Override
 from haop.application.override_record import override_of
-from haop.backup.config import Offsite, archive_with_files, archives
+from haop.backup.config import Archive, Offsite, archive_with_files, archives
+from haop.backup.layout import FILE_SNAPSHOTS
 from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_backup.records import SELECTION
@@ -39,6 +43,18 @@ def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:
         return Gap(str(problem))
 
 
+def open_snapshots(project: Project) -> tuple[str, int] | None:
+    """Return the folder of the snapshots and its mode, if other users can enter it. The snapshots have no password."""
+    selection = SELECTION.read_if_intact(project)
+    archive = project.spec.sidecars.get(Archive.name)  # also after `files = false`: the snapshots stay
+    repository = selection.repository if selection else archive.repository if isinstance(archive, Archive) else None
+    with suppress(OSError):
+        if repository and not data_mounts.is_private(folder := f"{repository}/{FILE_SNAPSHOTS}"):
+            mode = Path(folder).stat().st_mode & 0o777
+            return (folder, mode) if mode & 0o077 else None
+    return None
+
+
 def backs_up_offsite(spec: ClusterSpec) -> bool:
     """Return whether snapshots of the application's files go to the offsite store."""
     return bool(archive_with_files(spec.sidecars)) and Offsite.name in spec.sidecars
@@ -61,12 +77,12 @@ def unsynced_names(
 def _mounts(project: Project, override: Override) -> tuple[Sequence[DataMount], Mapping[str, str]]:
     # After a move to hosts, the record of the adoption and its volume belong to the old cluster.
     adoption = AdoptionRecord.read(project.root)
-    volume = adoption.taken.volume if adoption else None
+    data = DataDirectory.of_adoption(adoption) if adoption else None
     repositories = [each.repository for each in archives(project.whole.spec.sidecars).values()]
     declared, site = without_override.declarations(override), ComposeLocation.of(override.project)
     containers = data_mounts.containers_of(Containers("", None), site)
     own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in declared.services]
     limits = mount_limits.detect_limits(
-        project.root, project.spec, override.project, data_volume=volume, repositories=repositories
+        project.root, project.spec, override.project, data=data, repositories=repositories
     )
     return data_mounts.classify_mounts(declared, site, limits, own)

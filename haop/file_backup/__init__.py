@@ -1,6 +1,7 @@
 """Backs up the application's folder and volumes with restic, and restores them.
 
-- What is backed up: `mounts` finds it, `plan` describes it, and `setup` records it at each `haop up`.
+- What is backed up: `mounts` finds it, `selection` chooses it, `plan` describes it, and `setup` records it at each
+  `haop up`. Before each snapshot, `survey` chooses again from what is `deployed`.
 - When: begin with `schedule`. The guard calls it; a cluster over several hosts has no guard, and a `timer` instead.
 - restic runs only in a temporary container. `jobs` starts it, `worker/` is its program, and `protocol` is between them.
 - A restore: `choice` finds the snapshots for a target, and `restore` their places on this machine.

@@ -1,17 +1,19 @@
-"""What `haop backup`, its subcommands and `haop restore-point` do with the application's files."""
+"""What `haop backup`, its subcommands, `haop restore-point` and `haop acknowledge` do with the application's files."""
 
 import platform
+from dataclasses import replace
 
 from haop.backup.config import archive_with_files
 from haop.cluster import Cluster
 from haop.errors import Degraded, HaopError
-from haop.file_backup import jobs, mounts
+from haop.file_backup import findings, jobs, mounts, pause
 from haop.file_backup.protocol import Repair
 from haop.file_backup.records import Status
 from haop.file_backup.status import StatusStore
 from haop.file_backup.task import Task, wal_position
 from haop.model.hint import only_up
 from haop.model.text import size
+from haop.project import Project, audit
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 
@@ -27,6 +29,7 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
     try:
         if not (task := _task(cluster, operator)):
             return None
+        pause.require_going_on(cluster)
         before = task.status.read()
         if repairs := full and before.damage:
             with operator.step("drop the damaged parts of the snapshots") as report:
@@ -39,18 +42,19 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
         raise Degraded(f"the application's files were not backed up: {error.message}", hint=error.hint) from error
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
-    if new := mounts.new_mounts(task.selection, task.containers()):
-        hint = mounts.new_mounts_hint(new) + "; then repeat this command"
-        raise Degraded(f"the snapshot of the application's files lacks new mounts: {', '.join(new)}", hint=hint)
-    if taken.problems:
-        message = f"the snapshot of the application's files is not complete: {'; '.join(taken.problems)}"
-        raise Degraded(message, hint="haop explain file-backup-failed")
+    if new := task.new_mounts(task.status.read(), task.containers()):
+        message = f"the snapshot of the application's files lacks new mounts: {', '.join(new)}"
+        raise Degraded(message, hint=mounts.new_mounts_hint(new))
+    if problems := [*taken.problems, *(each.loss for each in taken.lacking)]:
+        message = f"the snapshot of the application's files is not complete: {'; '.join(problems)}"
+        hint = findings.emptied_hint(taken.lacking[-1]) if taken.lacking else "haop explain file-backup-failed"
+        raise Degraded(message, hint=hint)
     return f"files: {taken.files} ({size(taken.bytes)}), in {task.repository.description}"
 
 
 def prune(cluster: Cluster, operator: Operator) -> int:
     """Remove the snapshots that no remaining backup needs, and return their number."""
-    if not (task := _task(cluster, operator)):
+    if not (task := _task(cluster, operator)) or pause.is_paused(cluster):
         return 0
     with operator.step("remove expired snapshots of the files") as report:
         return task.prune(report)
@@ -66,6 +70,18 @@ def verify(cluster: Cluster, operator: Operator) -> list[str]:
     except HaopError as error:
         problem = error.message
     return [f"files: {problem}"] if problem else []
+
+
+def acknowledge(project: Project) -> list[str]:
+    """Let the last full snapshots of the emptied mounts expire, and return a line for each loss."""
+    store = StatusStore.of(project)
+    if not (held := store.read().emptied):
+        return []
+    # Without the versions a snapshot is due, whose manifest no longer names the loss.
+    store.update(lambda old: replace(old, emptied=tuple(e for e in old.emptied if e not in held), versions={}))
+    lost = [f"{each.amount} of {each.name}" for each in held]
+    audit.record(project, "acknowledge", f"lost: {'; '.join(lost)}")
+    return [f"{each}; their snapshots expire with the database's backups" for each in lost]
 
 
 def status(cluster: Cluster) -> Status | None:

@@ -18,6 +18,7 @@ from haop.errors import HaopError, Refused
 from haop.file_backup.records import SELECTION, Status
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
+from haop.project import Project
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -51,7 +52,7 @@ class FileBackupFeature(Feature):
                 return
             if SELECTION.exists(project):
                 setup.turn_off(project)
-            StatusStore.of(project).update(lambda _: Status())
+            StatusStore.of(project).update(lambda old: Status(emptied=old.emptied))
 
     def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
         """Return the thread with the schedule of the snapshots."""
@@ -65,15 +66,23 @@ class FileBackupFeature(Feature):
         """Return the problems of the snapshots, and the mounts that they lack."""
         if not (archive := archive_with_files(cluster.project.spec.sidecars)):
             return ()
-        from haop.file_backup import findings, mounts
+        from haop.file_backup import findings
         from haop.file_backup.status import StatusStore
         from haop.file_backup.task import Task
 
         found = StatusStore.of(cluster.project).read()
         if task := Task.of(cluster):
-            found = replace(found, new_mounts=mounts.new_mounts(task.selection, task.containers()))
+            found = replace(found, new_mounts=task.new_mounts(found, task.containers()))
         is_local = bool(task) or not cluster.project.spec.hosts
         return findings.assess(found, archive.files_seconds, time.time(), is_local=is_local)
+
+    def acknowledge_alone(self, project: Project) -> Iterable[str]:
+        """Accept that mounts were emptied, and return a line for each loss."""
+        if not archive_with_files(project.spec.sidecars):
+            return ()
+        from haop.file_backup import commands
+
+        return commands.acknowledge(project)
 
     def files_backed_up_at(self, cluster: Cluster) -> datetime | None:
         """Return when the newest snapshot began."""

@@ -1,7 +1,10 @@
 """The findings about the backup of the application's files. Pure."""
 
+import shlex
 from collections.abc import Iterator
 
+from haop.file_backup.choice import moment
+from haop.file_backup.emptied import Contents
 from haop.file_backup.mounts import new_mounts_hint
 from haop.file_backup.records import Status
 from haop.file_backup.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST
@@ -34,6 +37,13 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
                 if job in {SNAPSHOT, INCOMPLETE}
                 else f"haop will try again by itself; to try at once, {where or 'run: '}{command}",
             )
+    for each in {each.name: each for each in sorted(status.emptied, key=lambda each: each.files)}.values():
+        yield Finding(
+            code="file-backup-failed",
+            severity=Severity.WARNING,
+            message=f"{each.loss}; haop keeps the last snapshot with its files",
+            hint=emptied_hint(each, where),
+        )
     if now - max(status.taken_at, status.resumed_at) > 2 * interval + _GRACE_SECONDS:
         age = f"for {elapsed_seconds(now - status.taken_at)}" if status.taken_at else "yet"
         yield Finding(
@@ -56,3 +66,14 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
             hint=new_mounts_hint(status.new_mounts, where or "run: "),
         )
+
+
+def emptied_hint(lost: Contents, where: str = "") -> Hint:
+    """Return how to get the files of an emptied mount, and how to end the warning. `where` precedes the command."""
+    command = f"haop restore --path {shlex.quote(lost.name)} --to-time"
+    time = f'"{moment(lost.at)}"' if lost.at else "TIME"
+    return Hint(
+        f"to get a copy of the files, in the application's folder {where or 'run: '}{command} {time}; once they are "
+        "back in place, or if you do not need them: haop acknowledge",
+        "restore",
+    )

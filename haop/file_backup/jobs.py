@@ -28,6 +28,7 @@ from haop.file_backup.protocol import (
     Restore,
     Store,
 )
+from haop.file_backup.survey import Survey
 from haop.guard import config as guard
 from haop.model.text import one_line, shortened
 from haop.state.record import converted
@@ -104,7 +105,7 @@ class FileRepository:
     def _worker(
         self, docker: Containers, job: Any, read_only: dict[str, str], writable: dict[str, str]
     ) -> file_workers.Worker:
-        is_reading = isinstance(job, ListSnapshots | ReadManifest | Restore)
+        is_reading = isinstance(job, ListSnapshots | ReadManifest | Restore | Survey)
         if not is_reading:
             name, cache = container_name(self.cluster), cache_volume(self.cluster)
             file_workers.ensure_volume(docker, cache, {IDENTITY: self.cluster_id, INTERNAL: "true"})

@@ -21,6 +21,7 @@ class Mount:
     location: str  # on the machine that took the snapshot: a path without symbolic links, or a volume's name
     is_file: bool = False
     is_data: bool = False  # a service that is no database writes to it, and it is no folder of code
+    targets: tuple[str, ...] = ()  # "TARGET of SERVICE"; they stay if a deployment renames the mount
     is_external: bool = False
     is_private: bool = False  # a folder above it keeps other users out
     users: tuple[int, ...] = ()  # of the services that mount it
@@ -38,6 +39,7 @@ class Manifest:
     project: dict[str, Any]  # the fields of `ComposeProject`
     project_name: str  # as `DeclaredProject` has it
     database: str  # the service
+    data_path: str = "."  # of its `PGDATA` in its volume; any other than "." leaves room for the application's files
     user: int  # the operator
     group: int
     mounts: tuple[Mount, ...]
@@ -45,7 +47,7 @@ class Manifest:
     images: Mapping[str, Image] = field(default_factory=dict)  # of each service's container
     running: tuple[str, ...] = ()  # services
     deployed_at: Mapping[str, float] = field(default_factory=dict)  # when each service's container was created
-    problems: tuple[str, ...] = ()  # that were known before restic began
+    problems: tuple[str, ...] = ()  # why files are missing: unreadable ones, and mounts that are gone or emptied
     sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
     database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
 

@@ -1,27 +1,27 @@
-"""Finds the application's mounts as a follower does, and selects those that are backed up. Changes nothing."""
+"""Asks Compose and Docker for the application's mounts, and finds those that are new. Changes nothing."""
 
 import os
 import platform
-import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from haop.application import data_mounts, declared, input_files, mount_limits, without_override
+from haop.application import data_mounts, declared, input_files, mount_limits, relocation, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
-from haop.application.data_mounts import SERVICE, DataMount
+from haop.application.data_directory import DataDirectory
+from haop.application.data_mounts import SERVICE
 from haop.application.declared import ComposeLocation, DeclaredProject, anonymous_name
-from haop.application.mount_limits import MountLimits, is_in
-from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
-from haop.application.omissions import WITH_FILES, Omission
+from haop.application.mount_limits import is_in
+from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import CommandFailed, Refused
-from haop.file_backup.manifest import Manifest, Mount
+from haop.file_backup import deployed, selection
+from haop.file_backup.layout import Layout
 from haop.file_backup.records import Selection
 from haop.file_sync.survey import service_users
 from haop.model.config.spec import ClusterSpec
@@ -29,18 +29,7 @@ from haop.model.hint import Hint
 from haop.project import Project
 from haop.state.core.configuration import PROTECTED_CONTAINER
 
-EXCLUDED = "excluded"
 _ANONYMOUS_MARK = f"({Omission.ANONYMOUS})"  # after the name of a new mount that `haop up` cannot add
-_OF_HAOP = (Omission.DATABASE_DATA, Omission.BACKUPS, Omission.HAOP_FILES)
-# The system paths that hold an application's own settings, and not those of any machine.
-_CONFIGURATION = re.compile(
-    r"/usr/local/|/etc/(?!localtime|timezone|hosts|resolv|passwd|group|machine-id|ssl/certs|pki)"
-)
-_PROJECT_FILES = (".git", "Dockerfile", "Gemfile", "package.json", "manage.py", "pyproject.toml", "requirements.txt")
-_DATABASE_IMAGE = re.compile(
-    r"(^|/)(redis|valkey|keydb|dragonfly|mysql|mariadb|percona|mongo|postgres|postgis|pgvector|timescale|clickhouse"
-    r"|elasticsearch|opensearch|meilisearch|typesense|solr|qdrant|influxdb|couchdb|cassandra|neo4j|rabbitmq|kafka)"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,8 +59,24 @@ class Application:
         compose, service = override.project, override.service
         return cls(root=root, spec=spec, project=compose, database=service, data_volume=volume, override=override)
 
+    def as_deployed(self) -> Self:
+        """Return the application with the folder and the Compose files of its latest deployment."""
+        containers = data_mounts.containers_of(Containers("", None), ComposeLocation.of(self.project))
+        project = deployed.latest_project(containers) or self.project
+        if not self.override:
+            return replace(self, project=project)
+        override = deployed_override(self.override, project, self.root.name)
+        return replace(self, project=override.project, override=override)
+
     def declarations(self) -> DeclaredProject:
         """Return the services and mounts of the user's Compose files. Refuses if Compose cannot read them."""
+        if not deployed.is_on_disk(self.project):
+            raise Refused(
+                f"the application's Compose files are not on this machine's disk, in {self.project.folder}: a tool "
+                "such as Coolify or Portainer may manage them, or they were moved",
+                hint="to back up only the database: --no-backup-files; if the files were moved, first run in their "
+                "folder: docker compose up --detach --force-recreate",
+            )
         try:
             if self.override:
                 return without_override.declarations(self.override)
@@ -81,58 +86,42 @@ class Application:
             raise Refused(f"haop cannot find the application's files: {error}", hint=hint) from error
 
 
+def deployed_override(override: Override, project: ComposeProject, own_folder: str) -> Override:
+    """Return an adoption's override with a deployment's folder and files. `own_folder` is the name of haop's."""
+    moved = relocation.with_paths_in(Path(project.folder), override, own_folder)
+    return replace(moved, project=replace(project, files=[*dict.fromkeys((*project.files, moved.file))]))
+
+
 def select(application: Application, repository: str, exclude: Sequence[str], earlier: Selection | None) -> Selection:
     """Return the mounts to back up. `earlier` adds what a stopped service or a former cluster no longer shows."""
+    application = application.as_deployed()
     stack, site, docker = application.declarations(), ComposeLocation.of(application.project), Containers("", None)
-    limits = _limits(application, stack, repository, earlier)
     containers = data_mounts.containers_of(docker, site)
     others = [each for each in containers if each["Labels"].get(SERVICE) != application.database]
-    folders, omitted = data_mounts.classify_mounts(stack, site, limits, others)
-    omitted |= dict.fromkeys(_future_anonymous_volumes(docker, stack, site, others), Omission.ANONYMOUS)
-    users = {
-        name: {*service_users(docker, service, [each for each in others if each["Labels"].get(SERVICE) == name])}
-        for name, service in stack.services.items()
-    }
-    found = [_folder(each, stack, users, earlier) for each in folders]
-    inputs, contexts = input_files.find(application.project)
-    found += _single_files(site, inputs, stack, limits, omitted=omitted, users=users)
-    for source in (*inputs, *contexts):
-        location = site.real(source)
-        if os.path.lexists(location) and not any(is_in(location, each.location) for each in found):
-            omitted[source] = limits.why_not(location) or "a build context outside the folder"
-    chosen = tuple(each for each in found if not is_excluded(each.name, exclude))
-    omitted |= {each.name: EXCLUDED for each in found}
-    omitted = {name: why for name, why in omitted.items() if all(each.name != name for each in chosen)}
-    locations = [each.location for each in chosen]
-    unused = unused_entries(exclude, [each.name for each in found])
-    left_out = [
-        name
-        for name, why in omitted.items()
-        if why in WITH_FILES or name in {*inputs, *contexts} or _CONFIGURATION.match(name)
-    ]
-    user, group = operator_ids(docker)
-    known = {*limits.closed, *limits.system, *(each.location for each in found)}
-    known |= {site.real(each.volume or each.source) for each in stack.mounts if each.source}
-    known |= {source for each in others for source in mounted(each)}
-    return Selection(
-        manifest=Manifest(
-            project=asdict(application.project),
-            project_name=stack.project,
-            database=application.database,
-            user=user,
-            group=group,
-            mounts=chosen,
-            left_out=(*left_out, *(each for each in exclude if each not in unused)),
-        ),
-        private=tuple(
-            sorted(limits.private(locations) | mount_limits.paths_inside((m.location for m in found), locations))
-        ),
-        omitted=omitted,
-        machine=platform.node(),
-        known=tuple(sorted(known)),
-        closed={path: why for path, why in limits.closed.items() if why in _OF_HAOP},
-        databases=tuple(each.mount.name for each in folders if _is_of_database(each, stack)),
+    data = _data_directory(application, stack, Layout.of(earlier) if earlier else None)
+    limits = mount_limits.detect_limits(
+        application.root, application.spec, application.project, data=None, repositories=[repository]
     )
+    user, group = operator_ids(docker)
+    layout = Layout(
+        project=application.project,
+        declared=replace(stack, services={name: _essentials(each) for name, each in stack.services.items()}),
+        database=application.database,
+        data=data,
+        limits=replace(limits, closed={**(earlier.closed if earlier else {}), **limits.closed}),
+        users={name: tuple(service_users(docker, service, ())) for name, service in stack.services.items()},
+        inputs=tuple(input_files.find(application.project)[0]),
+        anonymous=tuple(_future_anonymous_volumes(docker, stack, site, others)),
+        user=user,
+        group=group,
+        home=str(Path.home()),
+        own_folder=application.root.name,
+    )
+    layout = deployed.follow(layout, deployed.observe(docker, containers, application.database))
+    chosen = selection.choose(layout, containers, exclude, earlier)
+    known = {*chosen.known, *layout.limits.closed, *(source for each in others for source in mounted(each))}
+    known |= {site.real(each.volume or each.source) for each in stack.mounts if each.source}
+    return replace(chosen, machine=platform.node(), known=tuple(sorted(known)))
 
 
 def operator_ids(docker: Containers) -> tuple[int, int]:
@@ -148,25 +137,27 @@ def mounted(container: Mapping[str, Any]) -> list[str]:
     return [each for each in sources if not data_mounts.is_anonymous(each)]
 
 
-def new_mounts(selection: Selection, containers: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
-    """Return the paths and volumes that the application's containers have mounted since the selection."""
-    others = [each for each in containers if each["Labels"].get(SERVICE) != selection.manifest.database]
+def new_mounts(accepted: Selection, latest: Selection, containers: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
+    """Return the containers' mounts that neither `haop up` has accepted, nor the latest snapshot has covered."""
+    others = [each for each in containers if each["Labels"].get(SERVICE) != accepted.manifest.database]
     sources = {source for each in others for source in mounted(each)}
-    new = {each for each in sources if not any(is_in(each, known) for known in selection.known)}
+    new = {each for each in sources if not any(is_in(each, known) for known in (*accepted.known, *latest.known))}
     anonymous = {
         anonymous_name(mount["Destination"], each["Labels"][SERVICE])
         for each in others
         for mount in each["Mounts"]
         if data_mounts.is_anonymous(mount.get("Name") or "")
     }
-    return tuple(sorted(new | {f"{name} {_ANONYMOUS_MARK}" for name in anonymous - selection.omitted.keys()}))
+    return tuple(sorted(new | {f"{name} {_ANONYMOUS_MARK}" for name in anonymous - accepted.omitted.keys()}))
 
 
 def new_mounts_hint(names: Sequence[str], where: str = "run: ") -> Hint:
     """Return what to do about new mounts. `where` precedes the command."""
     if any(each.endswith(_ANONYMOUS_MARK) for each in names):
         return Hint(f"give each anonymous volume that matters a name in the Compose file; then {where}haop up", "up")
-    return Hint(f"to add them, {where}haop up; to leave one out, first name it in backup.exclude", "up")
+    return Hint(
+        f"to add them, {where}haop backup; if one cannot be added, this says why, and accepts it: haop up", "up"
+    )
 
 
 def _future_anonymous_volumes(
@@ -182,84 +173,19 @@ def _future_anonymous_volumes(
             yield from (anonymous_name(each, service) for each in sorted(targets))
 
 
-def _limits(
-    application: Application, stack: DeclaredProject, repository: str, earlier: Selection | None
-) -> MountLimits:
+def _data_directory(application: Application, stack: DeclaredProject, earlier: Layout | None) -> DataDirectory:
+    """Return the database's place, for the case that no plain container of the database shows it."""
+    site, known = ComposeLocation.of(application.project), earlier.data if earlier else None
+    if application.override and (adoption := AdoptionRecord.read(application.root)):
+        return DataDirectory.of_adoption(adoption)
+    if known and application.data_volume in {None, known.volume}:
+        return replace(known, has_node=bool(application.override))  # an adoption may have been undone
     own = (each for each in stack.mounts if each.service == application.database)
-    data = next((each.source for each in own if is_in(each.target, "/var/lib/postgresql")), "")
-    volume = application.data_volume or ComposeLocation.of(application.project).real(data)
-    limits = mount_limits.detect_limits(
-        application.root, application.spec, application.project, data_volume=volume, repositories=[repository]
-    )
-    return replace(limits, closed={**(earlier.closed if earlier else {}), **limits.closed})
+    declared = next((each.source for each in own if is_in(each.target, "/var/lib/postgresql")), "")
+    return DataDirectory(application.data_volume or site.real(declared))
 
 
-def _folder(
-    found: DataMount, stack: DeclaredProject, users: Mapping[str, set[int]], earlier: Selection | None
-) -> Mount:
-    name = found.mount.name
-    before = (each.users for each in (earlier.manifest.mounts if earlier else ()) if each.name == name)
-    return Mount(
-        name=name,
-        source=found.leads_to,
-        location=found.location,
-        is_data=_is_written(name, stack) and not (_is_code(found) or _is_of_database(found, stack)),
-        is_external=found.mount.is_external,
-        is_private=found.is_private,
-        users=tuple(sorted(set[int]().union(*before, *(users.get(each, ()) for each in found.services)))),
-    )
-
-
-def _is_written(name: str, stack: DeclaredProject) -> bool:
-    return any(
-        os.path.normpath(volume["target"]) == mount.target and not volume.get("read_only")
-        for mount in stack.mounts
-        if mount.name == name
-        for volume in stack.services.get(mount.service, {}).get("volumes", ())
-    )
-
-
-def _is_code(found: DataMount) -> bool:
-    """Return whether a mount is the Compose folder or a program's source, whose templates are code, too."""
-    has_source = found.location.startswith("/") and any(
-        os.path.lexists(f"{found.location}/{n}") for n in _PROJECT_FILES
-    )
-    return found.mount.name == COMPOSE_FOLDER or has_source
-
-
-def _is_of_database(found: DataMount, stack: DeclaredProject) -> bool:
-    images = (stack.services[each]["image"] for each in found.services if each)
-    return any(map(_DATABASE_IMAGE.search, images)) and _is_written(found.mount.name, stack)
-
-
-def _single_files(
-    site: ComposeLocation,
-    inputs: Sequence[str],
-    stack: DeclaredProject,
-    limits: MountLimits,
-    *,
-    omitted: Mapping[str, str],
-    users: Mapping[str, set[int]],
-) -> Iterator[Mount]:
-    """Yield the mounted files, and Compose's own files outside its folder.
-
-    A file within a folder is listed too, because it must keep its owner if a service runs as that user.
-    """
-    readers = dict[str, set[int]]()
-    for mount in stack.mounts:
-        if omitted.get(mount.name) == Omission.SINGLE_FILE or data_mounts.is_file(site.real(mount.source)):
-            readers.setdefault(mount.source, set()).update(users.get(mount.service, ()))
-    for source in inputs:
-        if data_mounts.is_file(location := site.real(source)) and not is_in(location, limits.folder):
-            readers.setdefault(source, set())
-    for source, ids in readers.items():
-        location = site.real(source)
-        if omitted.get(source, Omission.SINGLE_FILE) == Omission.SINGLE_FILE and not limits.why_not(location):
-            yield Mount(
-                name=source,
-                source=data_mounts.resolve_links(source, limits.folder),
-                location=location,
-                is_file=True,
-                is_private=data_mounts.is_private(location),
-                users=tuple(sorted(ids)),
-            )
+def _essentials(service: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the keys of a service that the selection needs. The others may have secrets."""
+    volumes = [{key: each.get(key) for key in ("target", "read_only")} for each in service.get("volumes", ())]
+    return {"image": service["image"], "volumes": volumes}

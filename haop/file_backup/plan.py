@@ -10,13 +10,14 @@ from haop.file_backup import mounts
 from haop.file_backup.manifest import outermost
 from haop.file_backup.mounts import Application
 from haop.file_backup.records import Selection
+from haop.file_backup.selection import EXCLUDED
 from haop.file_sync import sizes
 from haop.file_sync.findings import abridged_list
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.sizes import Size
 from haop.model.text import one_line, size
 
-_OBVIOUS = (Omission.DATABASE_DATA, Omission.DATABASE_SOCKET, Omission.SOCKET, Omission.IN_MEMORY, mounts.EXCLUDED)
+_OBVIOUS = (Omission.DATABASE_DATA, Omission.DATABASE_SOCKET, Omission.SOCKET, Omission.IN_MEMORY, EXCLUDED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +40,7 @@ class FilesPlan:
             yield f"{name}{' (the Compose folder)' if name == COMPOSE_FOLDER else ''}: {size(each.bytes)}"
         yield from (f"{each.name}: one file" for each in outermost(selection.manifest.mounts) if each.is_file)
         yield from (f"not backed up: {name} ({why})" for name, why in selection.omitted.items() if why not in _OBVIOUS)
-        yield from (f"not backed up: {entry} ({mounts.EXCLUDED})" for entry in self.exclude)
+        yield from (f"not backed up: {entry} ({EXCLUDED})" for entry in self.exclude)
         if files := [f"{name}/{path}" for name, each in self.sizes.items() for path in each.sqlite_files]:
             yield f"SQLite makes a consistent copy of: {abridged_list(files, len(files))}"
         if names := [name for name, each in self.sizes.items() if each.has_database or name in selection.databases]:
@@ -55,7 +56,13 @@ def make(application: Application, repository: str, exclude: Sequence[str], imag
         hint = f"name one of these, or a path in one, such as ./logs: {', '.join(names)}"
         raise Refused(f"cannot exclude {unused[0]}: the application has no such mount", hint=hint)
     folders = tuple(SyncedMount(name=each.name, location=each.location) for each in manifest.mounts if not each.is_file)
-    measured = SyncedMounts(places=folders, user=manifest.user, group=manifest.group, private=selection.private)
+    measured = SyncedMounts(
+        places=folders,
+        user=manifest.user,
+        group=manifest.group,
+        private=selection.private,
+        private_prefixes=selection.private_prefixes,
+    )
     try:
         return FilesPlan(selection, exclude, sizes.measure(measured, exclude, image))
     except HaopError as error:

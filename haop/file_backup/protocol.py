@@ -7,16 +7,18 @@ A container that is shared then waits for a further job.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from haop.file_backup.emptied import Contents
 from haop.file_backup.manifest import Manifest
 
 WORK = "/work"  # a volume that is deleted with the container
 # The mark is written after the file, and has the job's number. The worker must not delete a mark: Docker sets the
 # owner of a file after writing it, and fails if the file is gone.
 JOB_FILE, JOB_MARK = "job.json", "job-{number}.complete"
-CACHE, BACKUPS = "/cache", "/backups"  # mount points
+CACHE, BACKUPS, HOST = "/cache", "/backups", "/host"  # mount points
 STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
 # The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.
 NAME, PAIRED, REHEARSAL, REPAIRED = "name", "paired", "rehearsal", "repaired"
+REPLACES = "replaces"  # the ID of an attempt whose manifest lacks problems; a store may refuse to delete it
 WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start, and at the end of the one before it
 
 
@@ -55,11 +57,13 @@ class Take:
 
     manifest: Manifest
     skipped: tuple[str, ...]  # paths of the snapshot
-    excluded: tuple[tuple[str, str], ...]  # a mount's path, and the user's pattern below it
+    excluded: tuple[tuple[str, str], ...]  # a mount's path, and a pattern below it
     tags: Mapping[str, str]
     known_sqlite_files: tuple[str, ...]
     examined_at: float  # a file that has not changed since then is SQLite's only if it is known
-    filled: tuple[str, ...] = ()  # see `Status`
+    contents: tuple[Contents, ...] = ()  # see `Status`
+    emptied: tuple[Contents, ...] = ()  # likewise
+    missing: tuple[str, ...] = ()  # the names of the selected mounts that do not exist
     rereads: bool = False  # also unchanged files
 
 
@@ -68,7 +72,9 @@ class Taken:
     files: int
     bytes: int
     sqlite_files: tuple[str, ...]
-    filled: tuple[str, ...]
+    contents: tuple[Contents, ...]
+    emptied: tuple[Contents, ...]  # since the snapshot before
+    lacking: tuple[Contents, ...]  # of these and of the earlier ones: those whose files are not back
     problems: tuple[str, ...]  # with single files
     refuses_deletion: bool
 
@@ -80,6 +86,7 @@ class Prune:
     keep_seconds: float
     minimum: int  # of the database's backups
     moments: tuple[float, ...] | None  # that stay beyond `keep_seconds`; None: the backups in `BACKUPS` decide
+    held: tuple[float, ...] = ()  # further such moments: the last ones at which mounts had their files
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +130,7 @@ class Placement:
     file_name: str = ""  # in that folder, for a single file
     only: str = ""  # a path relative to the mount
     other_name: str = ""  # for `only`, if that exists
+    closed: tuple[str, ...] = ()  # paths relative to the mount that are the database's today
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
+from typing import Any
 
+from haop.file_backup.emptied import Contents
 from haop.file_backup.manifest import Manifest
 from haop.model.application_report import Image
 from haop.state.record import Deleted, Record
@@ -11,16 +13,18 @@ from haop.state.record import Deleted, Record
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
-    """The mounts that are backed up. The guard reads no Compose file."""
+    """The mounts that are backed up, as `haop up` or a later snapshot has found them."""
 
     manifest: Manifest  # without what only a snapshot finds
     private: tuple[str, ...]  # paths within the mounts that are left out, such as the database's data
+    private_prefixes: tuple[str, ...] = ()  # the beginnings of further such paths
     omitted: Mapping[str, str]  # the other mounts by name, with the reason
     known: tuple[str, ...]  # the paths and volumes that are no new mounts
     closed: Mapping[str, str]  # the data, backups and folders of this cluster and of its predecessors
     databases: tuple[str, ...]  # the names of the mounts of services such as Redis
     machine: str = ""
     repository: str | None = None  # the folder for backups on this machine
+    layout: dict[str, Any] = field(default_factory=dict)  # the fields of `Layout`; 0.5.0 did not store them
 
     def includes(self, location: str) -> bool:
         """Return whether a path or a volume is backed up, as a mount or as a part of one."""
@@ -42,11 +46,15 @@ class Status:
     files: int = 0
     bytes: int = 0
     wal_at_end: str = ""
-    selection: str = ""  # a digest of the newest snapshot's mounts
+    selection: str = ""  # a digest of the mounts that `haop up` had selected before the newest snapshot
+    latest: Selection | None = None  # the mounts of the newest snapshot
     versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
     images: Mapping[str, Image] = field(default_factory=dict)
     sqlite_files: tuple[str, ...] = ()
-    filled: tuple[str, ...] = ()  # the mounts that have had many files since `haop up`, and so must not be empty
+    filled: tuple[str, ...] = ()  # of 0.5.0, in place of `contents`: the names of the mounts that had many files
+    contents: tuple[Contents, ...] = ()  # of the newest snapshot
+    emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
+    is_paused: bool = False  # the database was last seen with other data than its backups
     new_mounts: tuple[str, ...] = ()
     problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
     damage: str = ""

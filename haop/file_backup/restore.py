@@ -33,6 +33,7 @@ class Place:
     labels: Mapping[str, str]  # with which Compose would create the volume
     only: str = ""  # see `Placement`
     other_name: str = ""
+    closed: tuple[str, ...] = ()
 
     @property
     def is_volume(self) -> bool:
@@ -105,6 +106,7 @@ def run(
                 file_name=Path(each.location).name if each.mount.is_file else "",
                 only=each.only,
                 other_name=each.other_name,
+                closed=each.closed,
             )
             for each in targets
         ),

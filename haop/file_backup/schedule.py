@@ -4,9 +4,10 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 
 from haop.cluster import Cluster
-from haop.file_backup import mounts
+from haop.file_backup import pause
 from haop.file_backup.records import Status
 from haop.file_backup.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST, Task, versions, wal_position
 from haop.state.core import pairing
@@ -21,17 +22,17 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
     while not until.wait(scaled(_LOOK_SECONDS)):
         stage = pairing.stage_of(cluster.project.records)
         if (stage is None or stage.claims_writes) and (task := Task.of(cluster)):
-            run_due_jobs(task, lambda: wal_position(cluster))
+            run_due_jobs(task, lambda: wal_position(cluster), partial(pause.is_paused, cluster))
 
 
-def run_due_jobs(task: Task, position: Callable[[], str]) -> None:
+def run_due_jobs(task: Task, position: Callable[[], str], is_paused: Callable[[], bool] = bool) -> None:
     """Look for new mounts, and run each job that is due. A failure is logged, and is in the status."""
     if task.status.members and task.status.read().machine != task.selection.machine:
         return  # while this machine was off, another has taken over, or the backup was turned off
     containers = task.containers()
-    task.status.update(lambda status: replace(status, new_mounts=mounts.new_mounts(task.selection, containers)))
+    task.status.update(lambda status: replace(status, new_mounts=task.new_mounts(status, containers)))
     due = due_jobs(task, task.status.read(), versions(containers), time.time())
-    if not due or task.repository.is_busy():
+    if not due or task.repository.is_busy() or is_paused():
         return
     if SNAPSHOT in due:
         with tolerated("the application's files were not backed up"):
@@ -61,8 +62,8 @@ def due_jobs(task: Task, status: Status, deployed: Mapping[str, str], now: float
         TEST: status.taken_at and archive.try_seconds and has_passed(archive.try_seconds, status.checked_at),
     }
     due, failed = {job for job, is_due in conditions.items() if is_due}, status.problems.keys() - {INCOMPLETE}
-    pause = min(scaled(_RETRY_SECONDS), archive.files_seconds)
-    return due | failed if has_passed(pause, status.attempted_at) else due - failed
+    delay = min(scaled(_RETRY_SECONDS), archive.files_seconds)
+    return due | failed if has_passed(delay, status.attempted_at) else due - failed
 
 
 def _ignore(_progress: str) -> None:

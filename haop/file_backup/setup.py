@@ -14,9 +14,10 @@ from haop.cluster import Cluster
 from haop.docker import file_workers
 from haop.docker.containers import Containers
 from haop.errors import HaopError
-from haop.file_backup import jobs, mounts, timer
+from haop.file_backup import emptied, jobs, mounts, timer
 from haop.file_backup.mounts import Application
 from haop.file_backup.records import SELECTION, Selection, Status
+from haop.file_backup.selection import EXCLUDED
 from haop.file_backup.status import StatusStore, save_selection, saved_selection
 from haop.file_backup.task import INCOMPLETE, Task, with_problem
 from haop.project import CONFIG, Edit, Project, toml_text
@@ -46,7 +47,7 @@ def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
             selection = mounts.select(application, archive.repository, archive.exclude, earlier)
             SELECTION.write(project, replace(selection, repository=_local_folder(project, archive, earlier)))
             _report_changes(earlier, selection, archive.exclude)
-            store.update(lambda status: replace(status, new_mounts=()))
+            store.update(partial(_with_selection, selection=selection))
     if task := Task.of(cluster):
         jobs.provide_image(progress)
         store.update(partial(_resumed, destination=task.repository.description))
@@ -75,14 +76,28 @@ def turn_off(project: Project) -> None:
     file_workers.remove_volume(Containers("", None), jobs.cache_volume(project.spec.name))
 
 
+def _with_selection(status: Status, selection: Selection) -> Status:
+    """Return the status without the mounts that the operator has removed or excluded. An emptied one stays."""
+    chosen = selection.manifest.mounts
+    return replace(
+        status,
+        new_mounts=(),
+        latest=None,
+        selection=status.selection if not status.latest or status.latest.manifest.mounts == chosen else "",
+        filled=tuple(name for name in status.filled if any(each.name == name for each in chosen)),
+        contents=tuple(each for each in status.contents if emptied.successor(each, chosen)),
+    )
+
+
 def _resumed(status: Status, destination: str) -> Status:
     if status.taken_at and status.destination != destination:
         message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
         _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
-    kept = status if status.destination == destination else Status(destination=destination, images=status.images)
+    anew = Status(destination=destination, images=status.images, emptied=status.emptied)
+    kept = status if status.destination == destination else anew
     if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
         kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")
-    return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0, filled=())
+    return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0)
 
 
 def _local_folder(project: Project, archive: Archive, earlier: Selection | None) -> str | None:
@@ -108,5 +123,5 @@ def _report_changes(earlier: Selection | None, selection: Selection, exclude: Se
             "the backup of the files also covers %s; to leave one out: exclude under [backup]", ", ".join(added)
         )
     for name, why in selection.omitted.items():
-        if name not in earlier.omitted and why != mounts.EXCLUDED:
+        if name not in earlier.omitted and why != EXCLUDED:
             _LOG.warning("not backed up: %s (%s)", name, why)

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
 from haop.application.declared import ComposeLocation
-from haop.application.mount_limits import is_in
+from haop.application.mount_limits import is_below, is_in
+from haop.application.omissions import Omission
 from haop.backup import commands
 from haop.backup.choice import Target
 from haop.backup.config import Archive
@@ -22,9 +23,9 @@ from haop.file_backup.choice import Choice
 from haop.file_backup.jobs import SharedContainer
 from haop.file_backup.manifest import Manifest
 from haop.file_backup.mounts import Application
-from haop.file_backup.records import SELECTION
+from haop.file_backup.records import Selection
 from haop.file_backup.restore import Place
-from haop.file_backup.task import repository_of
+from haop.file_backup.task import Task, repository_of
 from haop.guard import config as guard
 from haop.model.hint import Hint
 from haop.project.names import ID_KEY
@@ -73,12 +74,17 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
     application = Application.of(cluster.project)
     if not (application and Archive.name in cluster.project.spec.sidecars):
         raise _no_snapshot_error()
-    site = ComposeLocation(os.path.realpath(application.project.folder), application.project.name)
+    project, today = application.as_deployed().project, _latest_selection(cluster)
+    site = ComposeLocation(os.path.realpath(project.folder), project.name)
     # For any other target haop first reads the database's backups, which may take longer than the container waits.
-    predicted = _present_place(cluster, text, base, site) if target.time or target == Target() else []
+    predicted = _present_place(today, text, base, site) if target.time or target == Target() else []
     with closing(SharedContainer(repository_of(cluster), restore.mount_points(predicted))) as container:
         chosen, manifest = _choose(cluster, container, target, progress)
-        place, only = _find(text, base, restore.places(manifest, site))
+        place, only = _find(text, base, [_as_today(each, today) for each in restore.places(manifest, site)])
+        if any(is_in(str(PurePosixPath(place.location, only)), each) for each in _database_paths(today)):
+            raise Refused(
+                f"--path: {text} belongs to PostgreSQL's data", hint="to restore the database, leave out --path"
+            )
         stamp = f"{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}"
         other_name = name_beside(Path(place.location, only).name, stamp)
         if only:
@@ -98,11 +104,31 @@ def name_beside(name: str, stamp: str) -> str:
     return f"{path.stem[:_LONGEST_STEM]}.restored-{stamp}{path.suffix[:8]}"
 
 
-def _present_place(cluster: Cluster, text: str, base: Path, site: ComposeLocation) -> list[Place]:
+def _latest_selection(cluster: Cluster) -> Selection | None:
+    if not (task := Task.of(cluster)):
+        return None
+    with suppress(HaopError):  # over hosts etcd has the status, and may be down
+        return task.latest(task.status.read())
+    return task.selection
+
+
+def _database_paths(today: Selection | None) -> list[str]:
+    return [path for path, why in today.closed.items() if why == Omission.DATABASE_DATA] if today else []
+
+
+def _as_today(place: Place, today: Selection | None) -> Place:
+    """Return the place in the volume that has the mount's name today, and without the database's present paths."""
+    renamed = (each.location for each in (today.manifest.mounts if today else ()) if each.name == place.mount.name)
+    location = next((each for each in renamed if place.is_volume and not each.startswith("/")), place.location)
+    closed = (each.removeprefix(f"{location}/") for each in _database_paths(today) if is_below(each, location))
+    return replace(place, location=location, closed=tuple(closed))
+
+
+def _present_place(today: Selection | None, text: str, base: Path, site: ComposeLocation) -> list[Place]:
     """Return the place that has the path among today's mounts, if it exists: Docker would create a missing one."""
     with suppress(Refused):
-        if selection := SELECTION.read(cluster.project):
-            place, only = _find(text, base, restore.places(selection.manifest, site))
+        if today:
+            place, only = _find(text, base, restore.places(today.manifest, site))
             if only and (_exists(place) if place.is_volume else os.path.isdir(place.location)):  # noqa: PTH112 - it never raises
                 return [place]
     return []

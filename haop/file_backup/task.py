@@ -1,6 +1,7 @@
 """The file backup of one cluster, and its jobs. Each job records its result in the status."""
 
 import hashlib
+import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -8,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from haop.application import data_mounts, images
+from haop.application.data_directory import patterns_in
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_in
@@ -17,11 +19,12 @@ from haop.cluster import Cluster
 from haop.docker import file_workers, volumes
 from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.errors import HaopError
-from haop.file_backup import jobs, mounts
+from haop.file_backup import deployed, emptied, jobs, mounts
 from haop.file_backup.jobs import FileRepository
 from haop.file_backup.manifest import Manifest, Mount, outermost, snapshot_path
 from haop.file_backup.protocol import (
     BACKUPS,
+    HOST,
     NAME,
     PAIRED,
     PREVIOUS_END,
@@ -34,6 +37,7 @@ from haop.file_backup.protocol import (
 )
 from haop.file_backup.records import SELECTION, Selection, Status
 from haop.file_backup.status import StatusStore
+from haop.file_backup.survey import Survey, Surveyed
 from haop.guard import config as guard
 from haop.model.application_report import Image
 from haop.project.names import ID_KEY
@@ -75,9 +79,16 @@ class Task:
 
     @property
     def digest(self) -> str:
-        """A digest that changes with the set of backed-up paths."""
-        locations = [each.location for each in self.selection.manifest.mounts]
-        return hashlib.sha256(ascii((locations, self.selection.private, self.archive.exclude)).encode()).hexdigest()
+        """A digest that changes with the set of paths that `haop up` has selected."""
+        return hashlib.sha256(ascii((*_paths(self.selection), self.archive.exclude)).encode()).hexdigest()
+
+    def latest(self, status: Status) -> Selection:
+        """Return the mounts of the newest snapshot, unless `haop up` has selected others since."""
+        return status.latest if status.latest and status.selection == self.digest else self.selection
+
+    def new_mounts(self, status: Status, containers: Listed) -> tuple[str, ...]:
+        """Return the containers' mounts that are not backed up, and that the operator has not accepted as such."""
+        return mounts.new_mounts(self.selection, self.latest(status), containers)
 
     def containers(self) -> Listed:
         """List the application's containers, the oldest first, without an adopted service."""
@@ -96,25 +107,32 @@ class Task:
         began, before = time.time(), self.status.read()
         with self._recording(SNAPSHOT):
             containers = self.containers()
-            manifest = self._manifest(containers, before)
+            selection, problems = self._follow(self.latest(before), containers, report)
+            manifest = self._manifest(selection, containers, before)
             tags = {NAME: name, WAL_POSITION: position(), PREVIOUS_END: before.wal_at_end, **self.tags}
+            has_same_paths = before.selection == self.digest and _paths(selection) == _paths(self.latest(before))
             job = Take(
-                manifest=manifest,
-                skipped=tuple(map(snapshot_path, self.selection.private)),
+                manifest=replace(manifest, problems=(*problems, *manifest.problems)),
+                skipped=tuple(map(snapshot_path, selection.private)),
                 excluded=tuple(
                     (each.path, pattern)
                     for each in manifest.mounts
-                    for pattern in excluded_in(each.name, self.archive.exclude)
+                    for pattern in (
+                        *excluded_in(each.name, self.archive.exclude),
+                        *patterns_in(each.location, selection.private_prefixes),
+                    )
                 ),
                 tags={key: value for key, value in tags.items() if value},
                 known_sqlite_files=before.sqlite_files,
-                examined_at=before.taken_at if before.selection == self.digest and not rereads else 0,
-                filled=before.filled,
+                examined_at=before.taken_at if has_same_paths and not rereads else 0,
+                contents=before.contents or emptied.of_names(before.filled),
+                emptied=before.emptied,
+                missing=tuple(each.name for each in selection.manifest.mounts if each not in manifest.mounts),
                 rereads=rereads,
             )
             sources = {each.location: each.path for each in outermost(manifest.mounts)}
             taken = self.repository.run(job, Taken, report, read_only=sources)
-        end = position()
+        ended, end = math.ceil(time.time()), position()  # a restore's target has whole seconds
         self.status.update(
             lambda status: replace(
                 with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
@@ -123,9 +141,12 @@ class Task:
                 files=taken.files,
                 bytes=taken.bytes,
                 selection=self.digest,
+                latest=selection,
                 versions={**status.versions, **versions(containers)},
                 images=manifest.images,
-                filled=taken.filled,
+                filled=(),
+                contents=tuple(replace(each, at=ended) for each in taken.contents),
+                emptied=tuple(dict.fromkeys((*status.emptied, *taken.emptied))),
                 sqlite_files=taken.sqlite_files,
                 refuses_deletion=taken.refuses_deletion,
             )
@@ -133,13 +154,15 @@ class Task:
         return taken
 
     def prune(self, report: Report) -> int:
-        """Remove the snapshots that no backup of the database needs, and return their number."""
+        """Remove the snapshots that no backup of the database and no emptied mount needs, and return their number."""
+        before = self.status.read()
+        held = {each.at for each in (*before.emptied, *before.contents, *emptied.of_names(before.filled))}
         removed, archive, folder = 0, self.archive, self.selection.repository
         with self._recording(PRUNE):
-            if archive.keep_seconds is not None and REHEARSAL not in self.tags:
+            if archive.keep_seconds is not None and REHEARSAL not in self.tags and emptied.UNKNOWN not in held:
                 backups = {folder: BACKUPS} if folder and not self.status.members else {}
                 moments = None if backups else _possible_backups(archive, time.time())
-                job = Prune(keep_seconds=archive.keep_seconds, minimum=archive.minimum, moments=moments)
+                job = Prune(keep_seconds=archive.keep_seconds, minimum=archive.minimum, moments=moments, held=(*held,))
                 removed = self.repository.run(job, int, report, read_only=backups)
         self.status.update(lambda status: replace(status, pruned_at=time.time()))
         return removed
@@ -163,8 +186,24 @@ class Task:
             raise
         self.status.update(lambda status: with_problem(status, job, ""))
 
-    def _manifest(self, containers: Listed, before: Status) -> Manifest:
-        docker, manifest = Containers("", None), self.selection.manifest
+    def _follow(self, latest: Selection, containers: Listed, report: Report) -> tuple[Selection, list[str]]:
+        """Return the mounts that the containers have today; or else the latest ones, with the problem."""
+        if not latest.layout:
+            return latest, []
+        docker = Containers("", None)
+        try:
+            with closing(docker.client):
+                observed = deployed.observe(docker, [*reversed(containers)], latest.manifest.database)
+            job, plain = (
+                Survey(latest, observed, self.archive.exclude),
+                replace(self.repository, store=None, folder=None),
+            )
+            return plain.run(job, Surveyed, report, read_only={"/": HOST}).selection or latest, []
+        except HaopError as error:
+            return latest, [f"the containers' present mounts were not examined: {error.message}"]
+
+    def _manifest(self, selection: Selection, containers: Listed, before: Status) -> Manifest:
+        docker, manifest = Containers("", None), selection.manifest
         with closing(docker.client):
             missing = [each for each in outermost(manifest.mounts) if not _exists(docker, each)]
             used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
@@ -176,7 +215,7 @@ class Task:
             manifest,
             mounts=tuple(m for m in manifest.mounts if not any(is_in(m.location, each.location) for each in missing)),
             problems=tuple(f"{each} is gone" for each in gone),
-            left_out=(*manifest.left_out, *mounts.new_mounts(self.selection, containers)),
+            left_out=(*manifest.left_out, *mounts.new_mounts(self.selection, selection, containers)),
             images=used,
             running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
             deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
@@ -195,11 +234,8 @@ def repository_of(cluster: Cluster) -> FileRepository:
 
 
 def versions(containers: Listed) -> dict[str, str]:
-    """Return a text for each service that changes with its image and its configuration."""
-    return {
-        each["Labels"][SERVICE]: f"{each['ImageID']} {each['Labels'].get('com.docker.compose.config-hash')}"
-        for each in containers
-    }
+    """Return the ID of each service's container. Not its configuration: behind a link, the same one has other files."""
+    return {each["Labels"][SERVICE]: each["Id"] for each in containers}
 
 
 def wal_position(cluster: Cluster) -> str:
@@ -213,6 +249,10 @@ def wal_position(cluster: Cluster) -> str:
 def with_problem(status: Status, job: str, problem: str) -> Status:
     """Return the status with this problem of a job; an empty one removes it."""
     return replace(status, problems={key: text for key, text in {**status.problems, job: problem}.items() if text})
+
+
+def _paths(selection: Selection) -> tuple[list[str], tuple[str, ...]]:
+    return [each.location for each in selection.manifest.mounts], selection.private
 
 
 def _exists(docker: Containers, mount: Mount) -> bool:

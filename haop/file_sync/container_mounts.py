@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 
+from haop.application.data_directory import patterns_in
 from haop.application.mount_names import excluded_in, is_excluded
 from haop.backup.config import archives
 from haop.file_sync.protocol import ContainerMount
@@ -19,7 +20,11 @@ def for_project(project: Project, synced: SyncedMounts) -> tuple[ContainerMount,
     spec, link = project.whole.spec, link_of(project.spec)
     assert link
     repositories = (each.repository for each in archives(spec.sidecars).values())
-    return layout(synced, link.exclude, [*synced.private, *spec.application.volumes.values(), *repositories])
+    shared = {
+        PurePosixPath(each).parent for each in synced.private_prefixes
+    }  # the record has the node's paths in these
+    volumes = (each for each in spec.application.volumes.values() if PurePosixPath(each) not in shared)
+    return layout(synced, link.exclude, [*synced.private, *volumes, *repositories])
 
 
 def layout(synced: SyncedMounts, exclude: Sequence[str], private: Sequence[str]) -> tuple[ContainerMount, ...]:
@@ -44,7 +49,7 @@ def layout(synced: SyncedMounts, exclude: Sequence[str], private: Sequence[str])
                 mount_point=mount_point,
                 maps_operator=mount.maps_operator,
                 skipped=_relative_paths_below(path, [*private, *locations]),
-                excluded=tuple(excluded_in(mount.name, exclude)),
+                excluded=(*excluded_in(mount.name, exclude), *patterns_in(mount.location, synced.private_prefixes)),
             )
         )
     return tuple(found)

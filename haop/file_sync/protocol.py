@@ -77,7 +77,7 @@ class ContainerMount:
     mount_point: str
     maps_operator: bool
     skipped: tuple[str, ...]  # relative paths: private ones, and other mounts
-    excluded: tuple[str, ...]  # patterns of the user
+    excluded: tuple[str, ...]  # patterns: the user's, and those of a node's files
 
     @property
     def hidden(self) -> tuple[str, ...]:

@@ -41,6 +41,7 @@ def new_record(
         user=os.geteuid(),
         group=os.getegid(),
         private=tuple(sorted(private)),
+        private_prefixes=limits.closed_prefixes,
         folder=limits.folder,
         declined=tuple(declined),
         images={each.service: each.name for each in surveyed.images},
@@ -81,7 +82,13 @@ def refresh(project: Project) -> None:
     allowed = tuple(each for each in relocated if not limits.why_not(each.location))
     private = {moved_path(each, before.folder, limits.folder) for each in before.private}
     private |= limits.private([each.location for each in allowed])
-    after = replace(before, places=allowed, private=tuple(sorted(private)), folder=limits.folder)
+    after = replace(
+        before,
+        places=allowed,
+        private=tuple(sorted(private)),
+        private_prefixes=limits.closed_prefixes,
+        folder=limits.folder,
+    )
     if after != before:
         SYNCED_MOUNTS.write(project, after)
 

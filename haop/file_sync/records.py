@@ -30,6 +30,7 @@ class SyncedMounts:
     user: int  # this machine's operator
     group: int
     private: tuple[str, ...]  # paths without symbolic links that are never copied, such as the project folder
+    private_prefixes: tuple[str, ...] = ()  # the beginnings of further such paths, beside a node's data directory
     folder: str = ""  # of the Compose project; it shows a rename
     declined: tuple[str, ...] = ()  # names of mounts that cannot be copied, as the plan has said
     # The name of each service's image. The guard reads no Compose file, and a job may have no container.

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from haop.application import database_files
+from haop.application.data_directory import patterns_in
 from haop.application.mount_limits import is_below
 from haop.application.mount_names import excluded_in
 from haop.docker import temporary, volumes
@@ -99,6 +100,7 @@ def _prune_arguments(path: str, mount: SyncedMount, synced: SyncedMounts, exclud
     """Yield the arguments with which `find` skips the private, inner and excluded paths of a mount."""
     inner = (*synced.private, *(each.location for each in synced.places))
     patterns = [_literal(os.path.relpath(each, mount.location)) for each in inner if is_below(each, mount.location)]
+    patterns += patterns_in(mount.location, synced.private_prefixes)
     for pattern in (*patterns, *excluded_in(mount.name, exclude)):
         yield from ("-path", f"{_literal(path)}/{pattern}", "-prune", "-o")
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from haop.application import data_mounts, images, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
+from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE, DataMount
 from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.images import ServiceImage
@@ -90,7 +91,7 @@ def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimi
     assert adoption.override
     repositories = [each.repository for each in archives((spec.whole or spec).sidecars).values()]
     return mount_limits.detect_limits(
-        root, spec, adoption.override.project, data_volume=adoption.taken.volume, repositories=repositories
+        root, spec, adoption.override.project, data=DataDirectory.of_adoption(adoption), repositories=repositories
     )
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from haop.application import compose_project, mount_limits
 from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup.choice import Target
@@ -27,6 +28,7 @@ from haop.lost_machine.stored import StoredProject
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.model.text import one_line, size
+from haop.operations import other_machine
 from haop.project import ENV, env_file
 from haop.project.names import ID_KEY
 from haop.system.clock import SYSTEM_CLOCK
@@ -92,6 +94,17 @@ class FileRestore:
                 hint = "stop it; or restore only the database: --no-files"
                 raise Refused(f"the container {container['Names'][0][1:]} uses {place.location}", hint=hint)
 
+    def require_no_database(self, spec: ClusterSpec) -> None:
+        """Refuse an adopted volume that has more than the files which the restore has put beside the data directory."""
+        data = _data_directory(self.stored.manifest, spec)
+        if data and not data.is_whole:
+            nested = ((data.volume, each.location) for each in self.places)
+            is_restored = any(mount_limits.is_in(a, b) or mount_limits.is_in(b, a) for a, b in nested)
+            # Only a container could look into a named volume; the recovery refuses one with a node's data.
+            if is_restored and not any(each[0] == "/" and os.path.lexists(each) for each in data.paths(data.volume)):
+                return
+        other_machine.require_empty_volume(spec)
+
     def run(self, progress: Progress) -> Sequence[str]:
         """Restore the files, and return the paths that were here and differ from the snapshot."""
         stored = self.stored
@@ -146,10 +159,15 @@ def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FileRestore:
     manifest, folder = stored.manifest, str(root.parent)
     name = manifest.project_name.replace(PROJECT, compose_project.name_for_folder(folder) or manifest.project["name"])
     site, project = ComposeLocation(folder, name), ComposeProject(name=name, folder=folder, files=())
-    limits = mount_limits.detect_limits(root, spec, project, data_volume=None, repositories=())
+    limits = mount_limits.detect_limits(root, spec, project, data=_data_directory(manifest, spec), repositories=())
     places = restore.places(manifest, site)
     declined = {each.location: why for each in places if (why := limits.why_not(each.location))}
     if why := declined.get(os.path.realpath(folder)):
         raise Refused(f"the application's folder cannot be {folder}: that is {why}", hint="restore in a new folder")
     allowed = [each for each in places if each.location not in declined]
     return FileRestore(stored=stored, site=site, places=allowed, declined=declined)
+
+
+def _data_directory(manifest: Manifest, spec: ClusterSpec) -> DataDirectory | None:
+    volume = next(iter(spec.application.volumes.values()), None)
+    return DataDirectory(volume, manifest.data_path, has_node=True) if volume else None

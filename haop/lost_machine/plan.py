@@ -108,10 +108,19 @@ def project_folder(stored: StoredProject, start: Path, *, has_files: bool = Fals
     return start / name if others or has_files else start
 
 
-def make(stored: StoredProject, start: Path, root: Path, options: Options, *, awaits_files: bool = False) -> Plan:
+def make(
+    stored: StoredProject,
+    start: Path,
+    root: Path,
+    options: Options,
+    *,
+    awaits_files: bool = False,
+    has_files: bool = False,
+) -> Plan:
     """Return the plan for a new project in `root`; relative paths count from `start`.
 
     With `awaits_files` the application's Compose files are yet to be restored, so the plan is only a first check.
+    With `has_files` they are restored, maybe into the adopted volume, which the caller then checks.
 
     Raises:
         Refused: this machine has the project or its data already, or lacks something that the project needs.
@@ -137,7 +146,7 @@ def make(stored: StoredProject, start: Path, root: Path, options: Options, *, aw
     config = repository_edit(repository, root).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)
     init.check_config(files[CONFIG])
-    if not awaits_files:
+    if not (awaits_files or has_files):
         other_machine.require_empty_volume(parse_spec(files[CONFIG]))
     return Plan(
         stored=stored, root=root, repository=repository, files=files, application=found, changes=(*changes, *adapted)

@@ -7,18 +7,23 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.application import override_file, start_command
+from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.backup.request import WRITABLE
 from haop.cluster import Cluster
 from haop.errors import Degraded, HaopError
-from haop.file_backup.mounts import Application
+from haop.file_backup.manifest import Manifest
+from haop.file_backup.mounts import Application, deployed_override
 from haop.file_sync.findings import abridged_list
 from haop.lost_machine import compose_files, plan, version
 from haop.lost_machine.files import FileRestore
 from haop.lost_machine.plan import Options, Plan
 from haop.lost_machine.records import STORE_RESTORE, StoreRestore
+from haop.lost_machine.stored import StoredProject
 from haop.model.text import one_line
+from haop.protect.definition import DEFINITION
+from haop.state.core.configuration import ADOPTION
 from haop.state.record import DOT_HAOP
 from haop.system.dialogue import Operator, on_interrupt
 
@@ -31,7 +36,8 @@ def prepare(files: FileRestore, planned: Plan, start: Path, options: Options, op
     with on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"):
         others = _restore_files(files, planned, operator)
         try:
-            fitted = plan.make(planned.stored, start, planned.root, options)
+            fitted = plan.make(_as_deployed(planned, stored.manifest), start, planned.root, options, has_files=True)
+            files.require_no_database(fitted.spec)
         except HaopError as error:  # no refusal, because files have been written
             message = f"the files are restored, but not the database: {error.message}"
             raise HaopError(message, hint=error.hint) from error
@@ -43,7 +49,7 @@ def prepare(files: FileRestore, planned: Plan, start: Path, options: Options, op
                     doubts += version.provide(project, stored.manifest, operator, is_latest=stored.is_latest)
             except HaopError as error:
                 doubts.append(f"the application's images were not restored: {error.message}")
-    return replace(fitted, snapshot=stored.chosen.snapshot.id, doubts=doubts)
+    return replace(fitted, stored=planned.stored, snapshot=stored.chosen.snapshot.id, doubts=doubts)
 
 
 class ApplicationStart:
@@ -101,6 +107,24 @@ class ApplicationStart:
         if stopped:
             return f"the application runs without {', '.join(stopped)}, as at the snapshot; to start all: {command}"
         return "the application runs"
+
+
+def _as_deployed(planned: Plan, manifest: Manifest) -> StoredProject:
+    """Return the stored project with the snapshot's folder and Compose files, not those of the last `haop up`."""
+    stored, project = planned.stored, ComposeProject(**manifest.project)
+    files = {**stored.files}
+    if (adoption := AdoptionRecord.parse(stored.text(ADOPTION.in_project))) and adoption.override:
+        old = adoption.override.project.folder  # the stored haop.toml has paths in it
+
+        def in_old(paths: Sequence[str]) -> list[str]:
+            return [os.path.normpath(Path(old, os.path.relpath(each, project.folder))) for each in paths]
+
+        moved = replace(project, folder=old, files=in_old(project.files), env_files=in_old(project.env_files))
+        override = deployed_override(adoption.override, moved, planned.root.name)
+        files[ADOPTION.in_project] = ADOPTION.typed(AdoptionRecord).encode(replace(adoption, override=override))
+    elif content := files.get(DEFINITION.in_project):
+        files[DEFINITION.in_project] = DEFINITION.encode(replace(DEFINITION.decode(content), project=manifest.project))
+    return replace(stored, files=files)
 
 
 def _doubts(files: FileRestore, begun: StoreRestore) -> list[str]:

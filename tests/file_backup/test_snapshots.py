@@ -39,10 +39,10 @@ def restored(stack, path, *target):
     return Path(where)
 
 
-def configure(stack, **keys):
+def configure(stack, code=0, **keys):
     config = stack.project / "haop.toml"
     config.write_text(toml_text.with_table(config.read_text(), "backup", keys))
-    stack.haop("up", "--yes")
+    stack.haop("up", "--yes", code=code)
 
 
 def snapshots(stack):
@@ -156,14 +156,13 @@ def test_sqlite_files_are_consistent_while_the_application_writes(stack):
             assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
-def test_new_mount_is_a_finding_until_up_adds_it(stack):
+def test_new_mount_is_in_the_next_snapshot(stack):
     add_application(stack, "avatars:/avatars")
     write(stack.volume(f"{stack.name}_avatars") / "me.png", "a face")
-    assert stack.problems(3) == ["file-backup-new-mount"]
-    assert "lacks new mounts" in stack.haop("restore-point", "new", code=3)
-    assert "also covers avatars" in stack.haop("up")
-    stack.haop("backup")
+    stack.haop("restore-point", "new")
+    assert stack.problems(0) == []
     assert restored(stack, "avatars/me.png").read_text() == "a face"
+    assert "also covers avatars" in stack.haop("up")
 
 
 def test_new_anonymous_volume_is_a_finding_until_up_accepts_it(stack):
@@ -199,10 +198,8 @@ def test_edited_rules_for_logins_change_the_digest_that_makes_a_backup_due(stack
     assert digest() != before
 
 
-def test_mount_that_has_moved_or_is_suddenly_empty_is_a_finding_until_up(stack):
+def test_moved_mount_is_followed_and_an_emptied_one_is_a_finding_until_it_is_acknowledged(stack):
     media, state = stack.folder.parent / "outside/media", stack.folder / "state"
-    for number in range(60):
-        write(media / f"{number}.ogg", "la")
     stack.haop("backup")
     media.rename(media.with_name("unmounted"))
     media.mkdir()
@@ -212,14 +209,32 @@ def test_mount_that_has_moved_or_is_suddenly_empty_is_a_finding_until_up(stack):
 
     said = stack.haop("backup", code=3)
 
-    assert "./state has become a symbolic link" in said
     assert "licence.key is gone" in said
     key.rename(media.with_name("licence.key"))
-    assert "media had many files, and is empty" in said
-    assert stack.problems(3) == ["file-backup-failed"]
-    stack.haop("up")
-    stack.haop("backup")
+    assert re.search(r"media had 2 files at .*, and was emptied", said)
     assert restored(stack, "./state/moved").read_text() == "yes"
+    stack.haop("up", code=3)
+    stack.haop("backup", code=3)
+    assert {*stack.problems(3)} == {"file-backup-failed"}
+    assert "acknowledged the loss of 2 files of " in stack.haop("acknowledge")
+    stack.haop("backup")
+    assert stack.problems(0) == []
+
+
+def test_doctor_warns_of_snapshots_that_other_users_can_read(stack):
+    def warns():
+        found = stack.haop("doctor", "--json", code=None)
+        return any(each["code"] == "file-backup-readable" for each in found["findings"])
+
+    folders = {each: each.stat().st_mode for each in (stack.repository / "haop-files", stack.repository)}
+    assert not warns()
+    try:
+        for each in folders:
+            each.chmod(0o777)  # as exFAT shows them
+        assert warns()
+    finally:
+        for each, mode in folders.items():
+            each.chmod(mode)
 
 
 def test_damage_is_found_and_a_full_backup_repairs_it(stack):
@@ -298,6 +313,8 @@ def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them
     assert restored(stack, "uploads", "--to-time", time) == uploads(stack)
     assert (stack.orders(), described(uploads(stack))) == (before, files)
     stack.up()
+    assert "avatars had 1 file" in stack.haop("backup", code=3)
+    stack.haop("acknowledge")
 
 
 def test_snapshots_go_on_after_an_adoption_and_stay_closed_to_the_servers_user(stack):

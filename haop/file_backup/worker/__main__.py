@@ -1,4 +1,4 @@
-"""Runs the jobs of `protocol.py` that the container is given, and prints their results."""
+"""Runs the jobs of `protocol.py` and `survey.py` that the container is given, and prints their results."""
 
 import json
 import os
@@ -39,6 +39,11 @@ def main() -> None:
     request = next(requests)
     store = converted(request["store"], protocol.Store) if request["store"] else None
     try:
+        if request["kind"] == "Survey":
+            from haop.file_backup import survey  # noqa: PLC0415 - no other job needs its many imports
+
+            _send(result=survey.run(converted(request["job"], survey.Survey)))
+            return
         writes = getattr(protocol, request["kind"]) in _WRITING
         restic = Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text))
         while True:

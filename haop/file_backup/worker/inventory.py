@@ -1,8 +1,9 @@
-"""Finds the files that need more than a plain copy: those of databases, and devices."""
+"""Counts the files, and finds those that need more than a plain copy: those of databases, and devices."""
 
 import os
 import re
 import stat
+from collections import Counter
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -19,25 +20,31 @@ class Inventory:
     sqlite_files: list[str] = field(default_factory=list)
     database_folders: set[str] = field(default_factory=set)
     devices: list[str] = field(default_factory=list)
+    files: Counter[str] = field(default_factory=Counter)  # by the folder that has them
+
+    def count(self, path: str) -> int:
+        """Return the number of files and links below a folder."""
+        return sum(number for folder, number in self.files.items() if f"{folder}/".startswith(f"{path}/"))
 
 
 def examine(tops: Iterable[str], skipped: Collection[str], known: Collection[str], since: float) -> Inventory:
     """Walk these paths without following links. It opens only the `known` SQLite files, and files changed `since`."""
     found, pending = Inventory(), [*tops]
     while pending:
-        if (path := pending.pop()) in skipped:
-            continue
+        path = pending.pop()
         with suppress(OSError):  # the file is gone; restic reports one that cannot be read
             status = os.lstat(path)
             if stat.S_ISDIR(status.st_mode):
-                names = os.listdir(path)  # noqa: PTH208 - pathlib takes five times as long
+                names = [name for name in os.listdir(path) if f"{path}/{name}" not in skipped]  # noqa: PTH208 - pathlib takes five times as long
                 pending += [f"{path}/{name}" for name in names]
                 if any(map(_OF_DATABASE.fullmatch, names)):
                     found.database_folders.add(path)
             elif stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode):
                 found.devices.append(path)
-            elif (status.st_ctime >= since or path in known) and _is_sqlite(path, status):
-                found.sqlite_files.append(path)
+            elif stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
+                found.files[path.rpartition("/")[0]] += 1
+                if (status.st_ctime >= since or path in known) and _is_sqlite(path, status):
+                    found.sqlite_files.append(path)
     return found
 
 

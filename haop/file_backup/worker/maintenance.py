@@ -30,7 +30,8 @@ def prune(restic: Restic, job: Prune) -> int:
     unnamed = [each for each in snapshots if each.tags.get(NAME) not in backups]
     if not (restic.backend.folder and backups):  # another cluster's backups never expire, and are not known here
         unnamed = [each for each in unnamed if each.cluster_id == socket.gethostname()]
-    ids = [each.id for each in expired(snapshots, since, job.moments or [*backups.values()]) if each in unnamed]
+    moments = [*(job.moments or backups.values()), *job.held]
+    ids = [each.id for each in expired(snapshots, since, moments) if each in unnamed]
     if ids:
         restic.run("forget", *ids)
     restic.run("prune", "--max-repack-size=256M" if restic.backend.folder else "--max-unused=10%")

@@ -19,6 +19,7 @@ from haop.errors import HaopError
 from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import MANIFEST, Manifest, sqlite_copy_path
 from haop.file_backup.protocol import (
+    REPLACES,
     STAGING,
     WORK,
     Listing,
@@ -39,7 +40,9 @@ _OF_COMPOSE = re.compile(r"/(\.env[^/]*|[^/]*\.(env|ya?ml))")
 
 def list_snapshots(restic: Restic, job: ListSnapshots) -> Listing:
     """List the snapshots, with the manifest of the last one before the target: that spares a further container."""
-    snapshots, manifests = restic.snapshots(), {}
+    listed, manifests = restic.snapshots(), {}
+    replaced = {each.tags.get(REPLACES) for each in listed}
+    snapshots = [each for each in listed if each.id not in replaced]
     if earlier := [each.id for each in snapshots if job.time is None or each.ended <= job.time]:
         with suppress(HaopError):  # the restore may choose another snapshot, which is not damaged
             manifests[earlier[-1]] = read_manifest(restic, ReadManifest(earlier[-1]))
@@ -101,6 +104,9 @@ class _MountRestore:
             self._download(job.snapshot, str(self._path), "files", f"--include={pattern}")
             self._install_sqlite_copies(pattern)
         self._add_uploads([each for each in uploads if PurePosixPath(each).is_relative_to(self._wanted)])
+        for path in (self._staged("files", self._path / each) for each in self._placement.closed):
+            if os.path.lexists(path) and path.parent.resolve() == path.parent:  # the data directory has moved since
+                shutil.rmtree(path) if _is_folder(path) else path.unlink()
         return os.path.lexists(self._staged("files", self._wanted))
 
     def install(self, result: RestoredFiles) -> None:

@@ -3,19 +3,22 @@
 import glob
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
-from itertools import islice
 from pathlib import Path
+from typing import Any
 
+from haop.errors import HaopError
+from haop.file_backup import emptied
+from haop.file_backup.emptied import Contents
 from haop.file_backup.manifest import MANIFEST, ROOT, Manifest, outermost, sqlite_copy_path
-from haop.file_backup.protocol import STAGING, Take, Taken
+from haop.file_backup.protocol import REPLACES, STAGING, Take, Taken
 from haop.file_backup.worker import inventory, sqlite_copy
 from haop.file_backup.worker.restic import NO_REPOSITORY, UNREAD_FILES, Restic, literal
 
-_MOST_PROBLEMS = 3
-_MANY_FILES = 50  # a folder for a queue or for temporary files is often empty
+_MOST_PROBLEMS, _MOST_UNREAD_FILES = 3, 100  # in the status, and in the manifest
+_MOST_ATTEMPTS = 3
 
 
 def take(restic: Restic, job: Take) -> Taken:
@@ -26,52 +29,81 @@ def take(restic: Restic, job: Take) -> Taken:
     excluded = {path.rstrip("/") for each in patterns for path in glob.iglob(each, recursive=True, include_hidden=True)}  # noqa: PTH207 - it returns text
     found = inventory.examine(tops, skipped | excluded, {*job.known_sqlite_files}, job.examined_at)
     copied, problems = _copy_sqlite_files(found.sqlite_files, job, restic)
-    filled = {each.name for each in job.manifest.mounts if _count_entries(each.path) >= _MANY_FILES}
-    problems = [*job.manifest.problems, *_vanished_mounts(job), *problems]
+    links = (each.name for each in job.manifest.mounts if os.path.realpath(each.path) != each.path)
+    problems = [*job.manifest.problems, *(f"{name} has become a symbolic link" for name in links), *problems]
+    contents = [*_contents(job, found)]
+    lost = emptied.since(job.contents, contents, job.missing)
+    lacking = emptied.still_lacking([*job.emptied, *lost], contents)
     manifest = replace(
         job.manifest,
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
-        problems=tuple(problems),
+        problems=(*problems, *(each.loss for each in lacking)),
         sqlite_files=tuple(copied),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )
-    Path(MANIFEST).write_text(json.dumps(asdict(manifest), indent=2), encoding="utf-8")
-    arguments = (
-        *("backup", ROOT, "--no-scan", *["--force"] * job.rereads),
+    options = (
         *(f"--tag={key}={value}" for key, value in job.tags.items()),
         *(f"--exclude={literal(each)}" for each in (*skipped, *found.devices)),
         *(f"--exclude={literal(top)}/{pattern}" for top, pattern in job.excluded),
     )
-    output = restic.run(*arguments, accepted=[UNREAD_FILES, NO_REPOSITORY], fills=restic.backend.folder)
-    if output.code == NO_REPOSITORY:
-        restic.run("init")
-        output = restic.run(*arguments, accepted=[UNREAD_FILES], fills=restic.backend.folder)
-    problems += (each for each in output.errors if "no such file or directory" not in each)  # deleted meanwhile
-    (summary,) = output.of_type("summary")
+    summary, unread = _store(restic, manifest, options, rereads=job.rereads)
     return Taken(
         files=summary["total_files_processed"] - len(copied) - 1,
         bytes=summary["total_bytes_processed"] - sum(Path(sqlite_copy_path(each)).stat().st_size for each in copied),
         sqlite_files=tuple(found.sqlite_files),
-        problems=tuple(each.encode(errors="replace").decode() for each in problems[:_MOST_PROBLEMS]),
-        filled=tuple(sorted({*job.filled, *filled})),
+        problems=tuple(each.encode(errors="replace").decode() for each in (*problems, *unread)[:_MOST_PROBLEMS]),
+        contents=tuple(each for each in contents if each.files),
+        emptied=tuple(lost),
+        lacking=tuple(lacking),
         refuses_deletion=restic.backend.refuses_deletion,
     )
 
 
-def _vanished_mounts(job: Take) -> Iterator[str]:
-    """Yield a problem for each mount whose files have gone elsewhere, or whose disk may not be mounted."""
-    paths = {each.name: each.path for each in job.manifest.mounts}
-    for name in dict.fromkeys((*paths, *job.filled)):
-        if name in paths and os.path.realpath(paths[name]) != paths[name]:
-            yield f"{name} has become a symbolic link"
-        elif name in job.filled and not (name in paths and _count_entries(paths[name])):
-            yield f"{name} had many files, and is empty"
+def _store(
+    restic: Restic, manifest: Manifest, options: Sequence[str], *, rereads: bool
+) -> tuple[dict[str, Any], list[str]]:
+    """Store the snapshot, and return restic's summary and the files that it could not read.
+
+    The manifest is a part of the snapshot, and restic names those files only at its end. So a further attempt, which
+    reads only the changes, records them.
+    """
+    recorded, attempts = list[str](), list[str]()
+    while True:
+        document = asdict(replace(manifest, problems=(*manifest.problems, *recorded)))
+        Path(MANIFEST).write_text(json.dumps(document, indent=2), encoding="utf-8")
+        own = [f"--tag={REPLACES}={attempts[-1]}"] if attempts else ["--force"] * rereads
+        arguments = ("backup", ROOT, "--no-scan", *own, *options)
+        output = restic.run(*arguments, accepted=[UNREAD_FILES, NO_REPOSITORY], fills=restic.backend.folder)
+        if output.code == NO_REPOSITORY:
+            restic.run("init")
+            output = restic.run(*arguments, accepted=[UNREAD_FILES], fills=restic.backend.folder)
+        (summary,) = output.of_type("summary")
+        unread = _unread_files(output.errors)
+        if unread == recorded or len(attempts) + 1 == _MOST_ATTEMPTS:
+            break
+        recorded = unread
+        attempts.append(summary["snapshot_id"])
+    if attempts and not restic.backend.refuses_deletion:
+        with suppress(HaopError):  # a restore ignores them, and they expire
+            restic.run("forget", *attempts)
+    return summary, unread
 
 
-def _count_entries(path: str) -> int:
-    """Count the files and folders below a path, up to `_MANY_FILES`."""
-    names = (name for _, folders, files in os.walk(path) for name in (*folders, *files))
-    return len([*islice(names, _MANY_FILES)])
+def _unread_files(errors: Sequence[str]) -> list[str]:
+    unread = sorted({each for each in errors if "no such file or directory" not in each})  # deleted meanwhile
+    more = len(unread) - _MOST_UNREAD_FILES
+    return [*unread[:_MOST_UNREAD_FILES], *([f"{more} more files could not be read"] if more > 0 else [])]
+
+
+def _contents(job: Take, found: inventory.Inventory) -> Iterator[Contents]:
+    for mount in job.manifest.mounts:
+        yield Contents(
+            name=mount.name,
+            targets=mount.targets,
+            files=1 if Path(mount.path).is_file() else found.count(mount.path),
+            is_data=mount.is_data,
+            excluded=tuple(each for each in job.manifest.left_out if each.startswith(f"{mount.name}/")),
+        )
 
 
 def _copy_sqlite_files(paths: list[str], job: Take, restic: Restic) -> tuple[list[str], list[str]]:

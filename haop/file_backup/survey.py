@@ -1,0 +1,55 @@
+"""The job that selects the mounts anew before a snapshot.
+
+Symbolic links decide what a path is, and the guard sees none of the machine's folders. So the job's container has
+the machine's root, read-only, and reads only names, links and the Compose files.
+"""
+
+import codecs
+import os
+import sys
+from dataclasses import dataclass, replace
+
+from haop.application import yaml_nodes
+from haop.file_backup import deployed, selection
+from haop.file_backup.deployed import Observed
+from haop.file_backup.layout import Layout
+from haop.file_backup.protocol import HOST
+from haop.file_backup.records import Selection
+from haop.project import env_file
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """Select the mounts of the observed containers. The result is `Surveyed`."""
+
+    latest: Selection
+    observed: Observed
+    exclude: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Surveyed:
+    selection: Selection | None  # None: the Compose folder is gone, or Docker runs in a virtual machine
+
+
+def run(job: Survey) -> Surveyed:
+    """Run the job in its container. The process can do nothing else afterwards."""
+    layout = Layout.of(job.latest)
+    assert layout
+    _enter_machine(layout.home)
+    layout = deployed.follow(layout, job.observed)
+    if not deployed.is_on_disk(layout.project):
+        return Surveyed(None)
+    chosen = selection.choose(layout, [each.listed for each in job.observed.containers], job.exclude, job.latest)
+    return Surveyed(replace(chosen, machine=job.latest.machine, repository=job.latest.repository))
+
+
+def _enter_machine(home: str) -> None:
+    # These import their libraries at the first call. Afterwards the paths of Python would lead to the machine's files.
+    yaml_nodes.parse("a: b")
+    env_file.values("A=b")
+    codecs.lookup("utf-8-sig")
+    sys.path.clear()
+    os.environ["HOME"] = home
+    os.chroot(HOST)
+    os.chdir("/")

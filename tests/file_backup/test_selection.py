@@ -1,0 +1,179 @@
+"""Which mounts a snapshot has after a deployment, and which ones count as emptied. No container runs."""
+
+import json
+from dataclasses import asdict, replace
+
+import pytest
+
+from haop.application import mount_limits
+from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
+from haop.application.declared import PROJECT, DeclaredMount, DeclaredProject
+from haop.errors import Refused
+from haop.file_backup import deployed, emptied, mounts, selection
+from haop.file_backup.deployed import Container, Observed
+from haop.file_backup.emptied import Contents
+from haop.file_backup.layout import Layout
+from haop.file_backup.records import SELECTION, STATUS
+from haop.file_backup.worker import inventory
+from tests.file_backup.application import write
+from tests.observed import haop_toml
+
+pytestmark = pytest.mark.quick
+
+LABEL = "com.docker.compose"
+DATA = "/var/lib/postgresql/data"
+
+
+def container(service, folder, *sources, state="running", data=None):
+    """Each source is SOURCE:TARGET, as for `docker run`."""
+    listed = []
+    for source, target in (each.split(":") for each in sources):
+        kind = {"Type": "bind"} if source.startswith("/") else {"Type": "volume", "Name": source}
+        listed.append({"Source": source, "Destination": target, "RW": True, **kind})
+    labels = {"service": service, "project": "shop", "project.working_dir": str(folder)}
+    labels["project.config_files"] = f"{folder}/compose.yaml"
+    entry = {"Labels": {f"{LABEL}.{key}": value for key, value in labels.items()}, "Mounts": listed, "State": state}
+    return Container(listed=entry, image="app", data=data)
+
+
+def selected(base, *containers, data=None):
+    """Return the selection for the containers, after a `haop up` in base/1 that has seen the volume uploads."""
+    folder = write(base / "1/compose.yaml", "").parent
+    uploads = DeclaredMount(service="app", target="/uploads", source="shop_uploads", key="uploads")
+    layout = Layout(
+        project=ComposeProject(name="shop", folder=str(folder), files=[f"{folder}/compose.yaml"]),
+        declared=DeclaredProject(project="shop", mounts=(uploads,), services={"app": {"image": "app"}}),
+        database="db",
+        data=data or DataDirectory("shop_data"),
+        limits=mount_limits.MountLimits(folder="", closed={}, system=(), homes=(), volume_prefixes=("ha_",), bound={}),
+        users={},
+        user=0,
+        group=0,
+        home="/home/ana",
+        own_folder="shop-ha",
+    )
+    volumes = {
+        f"shop_{key}": {"Labels": {f"{LABEL}.project": "shop", f"{LABEL}.volume": key}} for key in ("media", "data")
+    }
+    layout = deployed.follow(layout, Observed(containers, volumes))
+    return selection.choose(layout, [each.listed for each in containers], (), None)
+
+
+def locations(chosen):
+    return {each.name: each.location for each in chosen.manifest.mounts}
+
+
+@pytest.mark.parametrize(
+    ("mount", "variable", "subpath", "path"),
+    [
+        (DATA, DATA, "", "."),
+        (DATA, f"{DATA}/pgdb/", "", "pgdb"),
+        ("/var/lib/postgresql", "/var/lib/postgresql/18/docker", "", "18/docker"),
+        (DATA, DATA, "postgres", "postgres"),
+    ],
+)
+def test_data_directory_is_the_containers_pgdata(mount, variable, subpath, path):
+    inspected = {
+        "Config": {"Env": [f"PGDATA={variable}"]},
+        "Mounts": [{"Type": "volume", "Name": "state", "Destination": mount}],
+        "HostConfig": {"Mounts": [{"Target": mount, "VolumeOptions": {"Subpath": subpath}}]},
+    }
+    assert DataDirectory.of_container(inspected) == DataDirectory("state", path)
+
+
+@pytest.mark.parametrize("volume", ["shop_data", "BASE/state"])
+@pytest.mark.parametrize("path", ["pgdb", "18/docker"])
+def test_only_pgdata_is_left_out_of_a_shared_volume(tmp_path, volume, path):
+    volume, folder = volume.replace("BASE", str(tmp_path)), tmp_path / "1"
+    database = container("db", folder, f"{volume}:{DATA}", data=DataDirectory(volume, path))
+    chosen = selected(tmp_path, container("app", folder, f"{volume}:/state"), database, data=DataDirectory(volume))
+    assert (chosen.includes(f"{volume}/media"), chosen.private) == (True, (f"{volume}/{path}",))
+
+
+def test_uploads_within_pgdata_are_named_as_left_out(tmp_path):
+    chosen = selected(tmp_path, container("app", tmp_path / "1", "shop_data:/state"))
+    assert (chosen.includes("shop_data"), chosen.manifest.left_out) == (False, ("data",))
+
+
+def test_volume_that_only_the_database_mounts_is_no_omission_to_report(tmp_path):
+    database = container("db", tmp_path / "1", f"shop_data:{DATA}", data=DataDirectory("shop_data", "18/docker"))
+    assert selected(tmp_path, database).omitted == {"data": "the database's data"}
+
+
+def test_new_release_gives_the_folder_although_an_unchanged_service_names_the_old_one(tmp_path):
+    new = write(tmp_path / "2/compose.yaml", 'volumes: ["../scans:/scans"]').parent
+    write(new / "shop-ha/haop.toml", "")
+    app = container("app", new, f"{new}/public:/public", f"{tmp_path}/scans:/scans", "shop_media:/uploads")
+    chosen = selected(tmp_path, app, container("cache", tmp_path / "1"))
+    assert locations(chosen) == {
+        ".": str(new),
+        "./public": f"{new}/public",
+        "../scans": f"{tmp_path}/scans",
+        "media": "shop_media",
+    }
+    assert chosen.private == (f"{new}/shop-ha",)
+    assert f"{PROJECT}_media" in [each.source for each in chosen.manifest.mounts]
+
+
+def test_links_of_a_release_lead_to_the_shared_folders(tmp_path):
+    new, current = write(tmp_path / "2/compose.yaml", "").parent, tmp_path / "current"
+    current.symlink_to("2")
+    (new / "files").symlink_to("../shared")
+    (tmp_path / "shared").mkdir()
+    chosen = selected(tmp_path, container("app", current, f"{current}/files:/uploads"))
+    assert locations(chosen) == {".": str(new), "./files": f"{tmp_path}/shared"}
+
+
+def test_mount_of_a_service_without_a_container_stays(tmp_path):
+    assert "uploads" in locations(selected(tmp_path))
+
+
+def test_hint_for_compose_files_in_another_tool_names_no_missing_folder(tmp_path):
+    project = ComposeProject(name="shop", folder="/artifacts/k8w0", files=["/artifacts/k8w0/docker-compose.yaml"])
+    application = mounts.Application(root=tmp_path, spec=haop_toml(), project=project, database="db", data_volume=None)
+    with pytest.raises(Refused, match="not on this machine's disk") as raised:
+        application.declarations()
+    assert ("--no-backup-files" in raised.value.hint, "/artifacts" in raised.value.hint) == (True, False)
+
+
+UPLOADS = Contents(name="uploads", targets=("/uploads of app",), files=0, at=1, is_data=True)
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "is_lost"),
+    [
+        ({"files": 1}, {"files": 0}, True),
+        ({"files": 3}, {"files": 0}, True),
+        ({"files": 3}, {"files": 2}, False),
+        ({"files": 500}, {"files": 2}, True),  # the application has written its placeholders again
+        ({"files": 500, "is_data": False}, {"files": 2}, False),
+        ({"files": 1, "is_data": False}, {"files": 0}, True),
+        ({"files": 3}, {"name": "renamed", "files": 0}, True),
+        ({"files": 3}, {"name": "renamed", "files": 3}, False),
+        ({"files": 3}, {"name": "other", "targets": (), "files": 3}, True),
+        ({"files": 3, "is_data": False}, {"name": "other", "targets": (), "files": 3}, False),
+        ({"files": 500}, {"files": 2, "excluded": ("uploads/cache",)}, False),
+    ],
+)
+def test_mount_is_emptied_if_it_loses_nearly_all_files(before, now, is_lost):
+    earlier = replace(UPLOADS, **before)
+    assert emptied.since([earlier], [replace(UPLOADS, **now)], ()) == [earlier] * is_lost
+
+
+def test_folders_and_the_databases_files_do_not_count_as_content(tmp_path):
+    for name in ("pgdb/PG_VERSION", "PG_VERSION", "other/kept"):
+        write(tmp_path / name, "17")
+    (tmp_path / "media/empty").mkdir(parents=True)
+    found = inventory.examine([str(tmp_path)], {f"{tmp_path}/pgdb", f"{tmp_path}/PG_VERSION"}, (), 0)
+    assert (found.count(str(tmp_path)), found.count(f"{tmp_path}/media"), found.database_folders) == (1, 0, set())
+
+
+def test_records_of_the_last_release_open_and_its_filled_mounts_stay_watched():
+    mount = {"name": "uploads", "source": "shop_uploads", "location": "shop_uploads"}
+    manifest = {"project": {}, "project_name": "shop", "database": "db", "user": 0, "group": 0, "mounts": [mount]}
+    stored = {"manifest": manifest, "private": [], "omitted": {}, "known": [], "closed": {}, "databases": []}
+    chosen, status = SELECTION.decode(json.dumps(stored).encode()), STATUS.decode(b'{"filled": ["uploads"]}')
+    assert (Layout.of(chosen), asdict(chosen.manifest)["data_path"]) == (None, ".")
+    (lost,) = emptied.since(emptied.of_names(status.filled), [UPLOADS], ())
+    assert (lost.loss, lost.at) == ("uploads had many files, and was emptied", emptied.UNKNOWN)
