@@ -42,11 +42,11 @@ _FAMILIES_OF_ANY_SERVER = ("backup-", "connections-", "disk-", "env-", "offsite-
 OF_ANY_SERVER = {
     "addon-down", "application-read-only", "application-refused", "checkpoints-forced", "clock-skew",
     "collation-changed", "commit-not-durable", "data-in-folder", "data-mode", "database-missing", "deadlocks",
-    "definer-open", "drill-overdue", "folder-writable", "guard-absent", "guard-stalled", "hba-broken", "hba-weak",
-    "interrupted", "long-transaction", "memory-short", "no-primary", "not-applied", "not-durable", "not-examined",
-    "not-ignored", "not-in-haop-toml", "other-data", "password-committed", "password-differs", "program-missing",
-    "record-damaged", "refuses-haop", "role-hindered", "role-missing", "secrets-readable", "slot-growing",
-    "port-blocked", "transaction-id-age", "up-refused",
+    "definer-open", "drill-overdue", "file-backup-readable", "folder-writable", "guard-absent", "guard-stalled",
+    "hba-broken", "hba-weak", "interrupted", "long-transaction", "memory-short", "no-primary", "not-applied",
+    "not-durable", "not-examined", "not-ignored", "not-in-haop-toml", "other-data", "password-committed",
+    "password-differs", "program-missing", "record-damaged", "refuses-haop", "role-hindered", "role-missing",
+    "secrets-readable", "slot-growing", "port-blocked", "transaction-id-age", "up-refused",
 }  # fmt: skip
 
 

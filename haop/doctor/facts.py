@@ -47,6 +47,9 @@ class ProjectFacts:
     env_mode: int | None  # None: there is no `.env`
     exposed: tuple[tuple[str, int], ...]  # secret files and their folders that others can read
     writable: tuple[tuple[str, int], ...] = ()  # files that decide what runs, and their folders, writable by others
+    open_snapshots: tuple[str, int] | None = (
+        None  # the folder of the files' snapshots and its mode, if others can read it
+    )
     links: tuple[tuple[str, str], ...] = ()  # symbolic links in the nodes' folders, with their targets
     leaks: tuple[str, ...] | Gap  # files meant to be committed that hold a password
     stack: StackFacts | Gap

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from haop.cluster import Cluster
+from haop.doctor import gather_files
 from haop.doctor.facts import GitFacts, ProjectFacts, StackFacts
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
@@ -54,6 +55,7 @@ def examine(
         env_mode=mode,
         exposed=(*_exposed(project, _PRIVATE), *_as_server_user(project, lambda: _exposed(project, _SERVER_FILES))),
         writable=tuple(_writable(project)),
+        open_snapshots=gather_files.open_snapshots(project),
         links=_as_server_user(project, lambda: _links(project)),
         leaks=secrets if isinstance(secrets, Gap) else tuple(_leaks(project, passwords(secrets))),
         stack=cluster if isinstance(cluster, Gap) else _stack(cluster),

@@ -295,6 +295,7 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
     ),
     ("secrets-readable", project(exposed=((".haop/tls/ca.key", 0o644),)), E, None, ".haop/tls/ca.key"),
     ("folder-writable", project(writable=(("haop.toml", 0o666),)), W, None, "haop.toml is writable by other users"),
+    ("file-backup-readable", project(open_snapshots=("/usb/haop-files", 0o777)), W, None, "haop-files (mode 777)"),
     (
         "link-among-data",
         project(links=((".haop/local/db1/log", "/etc/shadow"),)),
@@ -612,6 +613,7 @@ def test_unexamined_check_never_passes() -> None:
     # These need only haop.toml, .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous", "env-variable"}
+    alone |= {"file-backup-readable"}
     assert passed == alone | {"data-in-folder", "program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))

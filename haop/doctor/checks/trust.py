@@ -35,6 +35,18 @@ def folder_writable(facts: Facts) -> Results:
         yield warning(f"{path} is writable by other users (mode {mode:o})", hint=f"chmod go-w {facts.path(path)}")
 
 
+@checking(Group.PROJECT, code="file-backup-readable")
+def file_backup_readable(facts: Facts) -> Results:
+    """Snapshots of the application's files that other users can read, as on exFAT, which has no modes."""
+    if facts.project.open_snapshots:
+        folder, mode = facts.project.open_snapshots
+        yield warning(
+            f"other users can read the application's files and secrets in {folder} (mode {mode:o})",
+            hint=f"sudo chmod 700 {shlex.quote(folder)}; if the mode stays, as on exFAT or NTFS: mount that disk "
+            "below a folder that other users cannot enter, or format it as ext4",
+        )
+
+
 @checking(Group.PROJECT, code="link-among-data", runtime="local")
 def link_among_data(facts: Facts) -> Results:
     """Symbolic links that the servers' user created; haop follows them only with that user's rights."""
@@ -179,6 +191,7 @@ def pooler_prepared_statements(facts: Facts) -> Results:
 
 TRUST = (
     folder_writable,
+    file_backup_readable,
     link_among_data,
     application_superuser,
     search_path_set,
