@@ -5,7 +5,7 @@ import re
 from haop.backup.changes.model import TableName
 
 _CHUNK = re.compile(r".+_\d+_chunk")
-_COMPRESSED = re.compile(r"compress_.+_\d+_chunk|_compressed_hypertable_\d+")
+_COMPRESSED = re.compile(r"compress_.+_\d+_chunk|_compressed_hypertable_\d+|.+_\d+_chunk_compressed")  # the last: 2.29
 _CATALOG_SCHEMAS = {"_timescaledb_catalog", "_timescaledb_config"}
 
 
