@@ -2,7 +2,7 @@
 
 Three files, the newest first. New events go to `events.jsonl`. When it exceeds its limit, it is renamed to
 `events.jsonl.1`. Of everything older, `events.jsonl.2` keeps only the events that explain an incident: promotions,
-moves of the primary, data that were replaced or adopted, drills. These events are never deleted.
+moves, upgrades, restores, adoptions, gaps of the archive, drills. These events are never deleted.
 """
 
 import fcntl
@@ -22,8 +22,12 @@ LIMIT = 4 * 2**20
 # First words of the actions that are kept for ever; the prefix "guard" does not count.
 PERMANENT_ACTIONS = frozenset({
     "init", "adopt", "failover", "switchover", "reinstate", "fence", "rejoin", "rebuild", "drill", "change", "doctor",
-    "down", "salvage", "promotion", "kept", "lost", "kill", "acknowledge",
+    "down", "salvage", "promotion", "kept", "lost", "kill", "acknowledge", "restore", "keep", "promote", "move",
+    "upgrade", "protect", "other", "archive", "hand-over", "handed", "superseded", "Reinstate", "choose", "recover",
+    "remove", "replace", "refill",
 })  # fmt: skip
+# Their first words also begin routine actions of the guard.
+_PERMANENT_COMMANDS = frozenset({"follow", "follow --stop", "stop removed node"})
 
 Values = dict[str, Any]
 
@@ -127,8 +131,5 @@ def _rotate(records: Path, descriptor: int) -> None:
 
 
 def _is_permanent(line: bytes) -> bool:
-    values = _parse_line(line)
-    return (
-        values is not None
-        and str(values.get("action", "")).removeprefix("guard ").partition(" ")[0] in PERMANENT_ACTIONS
-    )
+    action = str((_parse_line(line) or {}).get("action", ""))
+    return action in _PERMANENT_COMMANDS or action.removeprefix("guard ").partition(" ")[0] in PERMANENT_ACTIONS

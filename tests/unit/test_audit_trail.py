@@ -68,6 +68,21 @@ def test_audit_trail_is_bounded_and_retains_failovers(tmp_path: Path, monkeypatc
     assert details[-50:] == [f"number {number}" for number in range(1950, 2000)]
 
 
+def test_events_that_replace_data_or_move_the_writes_outlast_every_rotation(tmp_path, monkeypatch):
+    monkeypatch.setattr(event_log, "LIMIT", 1000)
+    project = _project(tmp_path)
+    lasting = [
+        "restore", "restore table", "restore --production", "keep old data", "promote", "promotion", "move", "upgrade",
+        "upgrade --back", "protect", "protect --accept-data", "other data", "archive gap", "follow", "follow --stop",
+        "guard hand-over", "guard handed over", "guard superseded", "guard Reinstate", "choose primary", "recover etcd",
+        "remove member of etcd", "replace member of etcd", "refill", "stop removed node",
+    ]  # fmt: skip
+    routine = ["up", "backup", "restore-point", "render", "guard follow", "guard stop with stack"]
+    for action in (*lasting, *routine, *["guard sync"] * 40):
+        project.record(action, "done", at=_START)
+    assert [event.action for event in project.events() if event.action != "guard sync"] == lasting
+
+
 def test_interrupted_rotation_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(event_log, "LIMIT", 1000)
     project = _project(tmp_path)
