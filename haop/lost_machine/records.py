@@ -18,7 +18,12 @@ class StoreRestore:
 
 
 STORE_RESTORE = Record(
-    "restore-from.json", StoreRestore, about="The `haop restore --from URL` that has begun.", location=Location.PROJECT
+    "restore-from.json",
+    StoreRestore,
+    about="The `haop restore --from URL` that has begun.",
+    location=Location.PROJECT,
+    # Without the record alone, `haop up` would start an empty database.
+    repair="begin that restore anew: haop down --volumes; move the project folder away; then repeat the restore",
 )
 REPLACED_CONFIG = Record(
     "haop.toml.from-folder",

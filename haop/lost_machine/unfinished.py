@@ -11,9 +11,9 @@ from haop.state.core import replacement
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:
-    if not (begun := STORE_RESTORE.read(project)) or replacement.pending(project):
+    if not STORE_RESTORE.exists(project) or replacement.pending(project):
         return
-    if locks.command_record(project):  # the restore itself
+    if not (begun := STORE_RESTORE.read(project)) or locks.command_record(project):  # the latter: the restore itself
         return
     hint = Hint(f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}", "restore")
     yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore"})

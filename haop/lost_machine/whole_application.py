@@ -140,7 +140,7 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
     done = StoreRestore(
         url=planned.stored.access.url, digest=planned.stored.target, is_new_cluster=False, snapshot=snapshot
     )
-    if STORE_RESTORE.read(records) == done:
+    if STORE_RESTORE.read_if_intact(records) == done:
         return ()
     present, others = override_file.file_with_override(folder), files.run(operator)
     restored = override_file.file_with_override(folder)

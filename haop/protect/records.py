@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from haop.model.hint import only_up
 from haop.state.record import Deleted, Record
 
 
@@ -74,4 +75,5 @@ SWAP = Record(
     Swap,
     about="The restore that is replacing the data of a protected container.",
     secret=True,
+    repair=only_up("end the restore"),
 )

@@ -23,6 +23,7 @@ from haop.protect.server import is_running
 from haop.protect.setup import ServerFacts
 from haop.runtimes.jobs import RunningJob, StepFailed
 from haop.state.core import replacement
+from haop.state.record import Damaged
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import shipped
 from haop.system.programs import defer_signals
@@ -31,6 +32,7 @@ from haop.system.waiting import wait_until
 
 _LOG = logging.getLogger(__name__)
 _START_SECONDS = 60.0
+_WORK_PREFIX = "pgsql_tmp_haop_"  # base backups skip names that begin with pgsql_tmp
 
 
 def replace_data(runtime: ContainerRuntime) -> None:
@@ -51,7 +53,11 @@ def resume(runtime: ContainerRuntime) -> None:
 
     Until then the application may have gone on writing, for any time.
     """
-    if not (swap := SWAP.read(runtime.stack.project)):
+    try:
+        swap = SWAP.read(runtime.stack.project)
+    except Damaged:
+        SWAP.write(runtime.stack.project, swap := _swap_in_volume(runtime))
+    if not swap:
         return
     if not volumes.exists(runtime.stack.containers.client, swap.volume):
         if swap.volume.startswith("/"):
@@ -65,16 +71,33 @@ def resume(runtime: ContainerRuntime) -> None:
         _complete(runtime, swap)
 
 
-def _fill(runtime: ContainerRuntime) -> Swap:
-    """Move the restored files into the container's volume, beside the data that it may still serve."""
+def _swap_in_volume(runtime: ContainerRuntime) -> Swap | None:
+    """Return the replacement that the newest work folder in the data directory belongs to; None without such a folder.
+
+    The folder's content tells how far the replacement has come. Only the present passwords are lost with the record.
+    """
+    swap = _new_swap(runtime)
+    stamps = [
+        name.removeprefix(_WORK_PREFIX) for name in _run(runtime, swap, "work_folders") if name.startswith(_WORK_PREFIX)
+    ]
+    return replace(swap, stamp=max(stamps)) if stamps else None
+
+
+def _new_swap(runtime: ContainerRuntime) -> Swap:
+    """Return a replacement of the container's data directory. A removed container is created again."""
     project, server = runtime.stack.project, runtime.server
     if not server.inspect() and (origin := ORIGIN.read_if_intact(project)):
         compose_project.create(ComposeProject(**origin.project), origin.service)
     runtime.check_image()
     if not (found := server.inspect()) or not (data := client.data_location(found)):
         raise Refused(f"{project.spec.container} does not exist", hint="create it; then repeat this command")
-    examined, inside = server.examine(), server.client()
-    swap = Swap(volume=data[0], path=data[1], stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
+    return Swap(volume=data[0], path=data[1], stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
+
+
+def _fill(runtime: ContainerRuntime) -> Swap:
+    """Move the restored files into the container's volume, beside the data that it may still serve."""
+    project, swap = runtime.stack.project, _new_swap(runtime)
+    examined, inside = runtime.server.examine(), runtime.server.client()
     _require_no_other_server(runtime, swap)
     if examined.verdict is Verdict.OWN:
         with suppress(HaopError):  # `_complete` warns
@@ -183,7 +206,7 @@ def _keep_old_data(runtime: ContainerRuntime, swap: Swap) -> None:
 
 
 def _work_folder(swap: Swap) -> str:
-    return f"pgsql_tmp_haop_{swap.stamp}"  # base backups skip names that begin with pgsql_tmp
+    return _WORK_PREFIX + swap.stamp
 
 
 def _run(runtime: ContainerRuntime, swap: Swap, *step: str, other: str | None = None) -> list[str]:

@@ -24,6 +24,8 @@ entries() {  # a folder: the names that are renamed in any order
         sed 's|.*/||'
 }
 
+work_folders() { find . -maxdepth 1 -name 'pgsql_tmp_haop_*' | sed 's|.*/||'; }
+
 identifier() { od -An -tx1 -N 8 "$1/global/pg_control" 2>/dev/null || true; }
 
 # Moves the restored files into the work folder while the server runs; each on its own, so that they need their space once.

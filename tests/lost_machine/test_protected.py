@@ -53,3 +53,19 @@ def test_restore_goes_on_after_the_owner_has_corrected_the_image(lost):
 
         assert new.orders() == 1001
         assert "rehearsal" not in new.haop("status")
+
+
+def test_damaged_record_keeps_an_empty_database_from_starting_and_its_hint_leads_out(lost):
+    with lost.new_folder("compose.yaml") as new:
+        new.edit(image="postgres:15")
+        restore(new, code=2)
+        new.edit(image="postgres:17")
+        (new.project / ".haop/restore-from.json").write_bytes(bytes(100))
+        assert "restore-from.json is damaged" in new.haop("up", code=2)
+        assert "move the project folder away" in restore(new, code=2)
+
+        new.haop("down", "--volumes", "--yes")
+        new.project.rename(new.folder.parent / "away")
+        restore(new)
+
+        assert new.orders() == 1001

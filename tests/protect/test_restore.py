@@ -6,7 +6,9 @@ import subprocess
 
 import pytest
 
+from haop.project import load
 from haop.protect import swap
+from haop.protect.records import SWAP
 from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.test_offsite import docker_bridge
@@ -58,9 +60,11 @@ class Killed(BaseException):
 
 
 @pytest.mark.parametrize(
-    "renames", [0, 9, 33], ids=["before the first rename", "among the old files", "among the new files"]
+    ("renames", "is_record_damaged"),
+    [(0, False), (9, False), (33, False), (12, True)],
+    ids=["before the first rename", "among the old files", "among the new files", "with a damaged record"],
 )
-def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, monkeypatch, renames):
+def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, monkeypatch, renames, is_record_damaged):
     orders, real = shop.write(), swap._run
     shop.haop("restore-point", f"swap-{renames}")
     shop.write()
@@ -76,6 +80,8 @@ def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, mon
     monkeypatch.setattr(swap, "_run", killed_in_swap)
     with pytest.raises(Killed):
         haop("-C", str(shop.project), "restore", "--to-name", f"swap-{renames}", "--yes")
+    if is_record_damaged:
+        SWAP.path(load(shop.project)).write_bytes(bytes(100))
 
     shop.docker("compose", "up", "--detach", "--force-recreate")
     restarts = ("inspect", "--format", "{{.RestartCount}}", shop.container)

@@ -19,7 +19,10 @@ from haop.state.core.move import Departure
 from haop.upgrade import records as upgrade
 from haop.upgrade.records import Phase, Programs
 
-FILES = ("moved.json", "arriving.json", "adopt.json", "upgrade.json", "upgrade-minor.json", "replaced.json")
+FILES = (
+    "moved.json", "arriving.json", "adopt.json", "upgrade.json", "upgrade-minor.json", "replaced.json",
+    "restore-from.json",
+)  # fmt: skip
 DAMAGE = (
     b"",
     b"{",
