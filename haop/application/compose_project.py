@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.docker.compose import reason_without_values
+from haop.docker.compose import reason_without_values, with_usable_builder
 from haop.errors import CommandFailed
 from haop.system import state_file
 from haop.system.programs import run
@@ -110,7 +110,11 @@ def run_compose(project: ComposeProject, *arguments: str, variables: Mapping[str
     argv = ("docker", "compose", *options, *arguments)
     environment = {**os.environ, "PWD": project.folder, **(variables or {})}  # a file may mount ${PWD}/data
     try:
-        return run(argv, environment=environment, cwd=Path(project.folder), timeout=_SECONDS).stdout
+        return with_usable_builder(
+            lambda builder: run(
+                argv, environment={**environment, **builder}, cwd=Path(project.folder), timeout=_SECONDS
+            )
+        ).stdout
     except CommandFailed as error:
         if reason := reason_without_values(error.output):
             raise CommandFailed(reason, hint=f"see the value, in {project.folder}: docker compose config") from None

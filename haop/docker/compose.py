@@ -8,11 +8,14 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TypeVar
 
 from haop.errors import BadConfiguration, CommandFailed, Refused
 from haop.model.service import Service
 from haop.model.text import shortened
 from haop.system.programs import run, watch
+
+T = TypeVar("T")
 
 # The oldest tested version; 2.20 introduced `up --no-start` and the long syntax of secrets.
 _OLDEST = (2, 20)
@@ -42,6 +45,7 @@ _OUTPUT = re.compile(
     r"(#\d+ \d+\.\d+ |(?![#>-]|\d|\[|ERROR|Dockerfile:|failed to solve|The command|Removing|Service|Image|target))"
     r"(?P<text>.+)"
 )
+_OLD_BUILDX = re.compile(r"requires (buildx [\d.]+ or later)")
 _COLOUR = re.compile(r"\x1b\[\d*m")
 _UNREADABLE = re.compile(r"failed to read (.*?): line \d+: (unterminated quoted value|unexpected character)?")
 _BAD_TEMPLATE = re.compile(r"invalid interpolation format for [\w.-]*\w|Invalid template")
@@ -71,6 +75,23 @@ def _without_env_values() -> Iterator[None]:
         raise
 
 
+def with_usable_builder(attempt: Callable[[Mapping[str, str]], T]) -> T:
+    """Run a Compose command, and repeat it with Docker's classic builder if Compose refuses the installed buildx.
+
+    Compose 2.40.2 and later refuse that of Debian 13. `attempt` gets the variables to add to its environment.
+    """
+    try:
+        return attempt({})
+    except CommandFailed as error:
+        if not (refusal := _OLD_BUILDX.search(error.output)):
+            raise
+    try:
+        return attempt({"DOCKER_BUILDKIT": "0"})
+    except CommandFailed as error:
+        error.hint = f"Compose refuses the installed buildx; if the build needs BuildKit, install {refusal[1]}"
+        raise
+
+
 class Compose:
     """One stack: its `compose.yaml`, the project's `.env`, and the address of a remote Docker engine, if any."""
 
@@ -87,9 +108,13 @@ class Compose:
         Raises:
             CommandFailed: with the last lines of its output.
         """
-        with _without_env_values():
-            argv, environment = (*self._argv, *arguments), docker_environment() | self._engine
+
+        def attempt(builder: Mapping[str, str]) -> None:
+            argv, environment = (*self._argv, *arguments), {**docker_environment(), **self._engine, **builder}
             watch(argv, lambda line: None if reason_without_values(line) else report(line), environment=environment)
+
+        with _without_env_values():
+            with_usable_builder(attempt)
 
     def build(
         self, services: Sequence[Service], has_image: Callable[[str], bool], report: Callable[[str], None]
@@ -216,7 +241,8 @@ def _with_cause(report: Callable[[str], None]) -> Iterator[Callable[[str], None]
         if not cause:
             raise
         output = f"{cause} / {shortened(end, 300)}"
-        raise CommandFailed(f"docker failed with exit code {error.returncode}: {output}", output=output) from error
+        message = f"docker failed with exit code {error.returncode}: {output}"
+        raise CommandFailed(message, hint=error.hint, output=output) from error
 
 
 def check_version() -> None:
