@@ -1,18 +1,22 @@
 """Check that the application can write, and that haop's roles can connect: a healthy server may refuse both."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from contextlib import suppress
 
 from haop.cluster import Cluster, unmanaged_hints
+from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.status import ClusterStatus
 from haop.postgres import roles
-from haop.postgres.connection import Unanswered
+from haop.postgres.connection import Unanswered, query
 from haop.project import retired_passwords
 
 # Findings that mean an outage for the application; all finding codes of this module.
 OUTAGE_CODES = frozenset({"application-refused", "application-read-only"})
 CODES = OUTAGE_CODES | {"role-hindered"}
+_READ_ONLY = "default_transaction_read_only"
+_COMMAND_LINE = "command"  # as read_only_sources.sql returns it
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
@@ -60,15 +64,36 @@ def _application_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:
         )
         return
     if read_only:
-        database, role = f'DATABASE "{spec.database}"', f'ROLE "{spec.owner}"'
-        places = (database, role, f"{role} IN {database}")
-        resets = (f"ALTER {place} RESET default_transaction_read_only" for place in places)
         yield Finding(
             code="application-read-only",
             severity=Severity.ERROR,
-            message=f"{spec.owner} cannot write to {spec.database}: default_transaction_read_only is on for it",
-            hint=superuser_sql("SET default_transaction_read_only = off", *resets),
+            message=f"{spec.owner} cannot write to {spec.database}: {_READ_ONLY} is on for it",
+            hint=read_only_hint(spec, _read_only_sources(cluster, primary)),
         )
+
+
+def _read_only_sources(cluster: Cluster, primary: str) -> list[str]:
+    """Return the configuration files that turn the setting on, and `_COMMAND_LINE` if the server's options do."""
+    with suppress(Unanswered), cluster.connected(primary) as connection:  # the next observation reports a failure
+        return [source for (source,) in connection.execute(query("read_only_sources"))]
+    return []
+
+
+def read_only_hint(spec: ClusterSpec, sources: Collection[str]) -> str:
+    """Return how to turn the setting off for the application, in the catalogue and in these sources."""
+    database, role = f'DATABASE "{spec.database}"', f'ROLE "{spec.owner}"'
+    places = (database, role, f"{role} IN {database}", "ROLE ALL")
+    statements = [f"SET {_READ_ONLY} = off", *(f"ALTER {place} RESET {_READ_ONLY}" for place in places)]
+    others = sorted(source for source in sources if not source.endswith("/postgresql.auto.conf"))
+    if len(others) < len(sources):
+        statements.append(f"ALTER SYSTEM RESET {_READ_ONLY}")
+    sql = superuser_sql(*statements, *(["SELECT pg_reload_conf()"] if sources else []))
+    if not others:
+        return sql
+    if spec.deployment.manages_nodes:
+        return Hint(f"remove {_READ_ONLY} from [postgres.parameters] in haop.toml; then: haop up; {sql}", "up")
+    restart = ", and create the container again" if _COMMAND_LINE in others else ""
+    return f"remove {_READ_ONLY} from the container's {' and '.join(others)}{restart}; then: {sql}"
 
 
 def _role_findings(cluster: Cluster, primary: str) -> Iterator[Finding]:

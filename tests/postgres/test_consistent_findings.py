@@ -1,5 +1,6 @@
 """All commands report the same findings, also if a healthy server rejects the application or haop's roles."""
 
+import shlex
 from collections.abc import Iterator
 
 import pytest
@@ -11,6 +12,7 @@ from haop.errors import NoPrimary
 from haop.model.health import Health
 from haop.operations import status, switchover
 from haop.operations.up import up
+from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
 from tests.postgres.agreement import assert_all_agree
@@ -63,6 +65,25 @@ def test_read_only_or_locked_out_application_is_reported(shop: Cluster, haop: Ha
             finally:
                 support.sql(shop, primary, repair_it)
             assert not {f.code for f in status.observe(shop).findings} & {code}
+
+
+@pytest.mark.parametrize("places", [("SYSTEM",), ("ROLE ALL",), ("SYSTEM", "DATABASE shop")], ids=" and ".join)
+def test_hint_for_a_read_only_application_undoes_the_setting(shop: Cluster, haop: Haop, places: tuple[str]) -> None:
+    def hints() -> list[str]:
+        return [each.hint for each in status.observe(shop).findings if each.code == "application-read-only"]
+
+    primary = support.primary_of(shop)
+    try:
+        for place in places:
+            support.sql(shop, primary, f"ALTER {place} SET default_transaction_read_only = on")
+        support.sql(shop, primary, "SELECT pg_reload_conf()")
+        (hint,) = wait_until(hints, deadline=10, waiting_for="the finding")
+        assert haop("-C", str(shop.project.root), *shlex.split(hint)[1:]).code == 0
+        wait_until(lambda: not hints(), deadline=10, waiting_for="the end of the finding")
+    finally:
+        for place in places:
+            support.sql(shop, primary, f"ALTER {place} RESET default_transaction_read_only")
+        support.sql(shop, primary, "SELECT pg_reload_conf()")
 
 
 def test_locked_out_haop_role_is_reported_and_repaired_by_up(shop: Cluster) -> None:
