@@ -17,7 +17,7 @@ from haop.adoption.service_keys import READ_VARIABLES
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
-from haop.docker import listing, registry, selinux, temporary
+from haop.docker import listing, registry, selinux, swarm, temporary
 from haop.docker.containers import ADOPTED_SERVICE_OF, IDENTITY
 from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
 from haop.docker.files import packed
@@ -52,6 +52,17 @@ _OPTIONS = {"PGOPTIONS": libpq_options(superuser_settings(15))}
 
 _HBA_RULES = "WITH pg_hba_file_rules AS ({}) SELECT json_build_object("
 _SOCKET_FOLDERS = {"/var/run/postgresql", "/run/postgresql"}
+_INIT_SCRIPTS = "/docker-entrypoint-initdb.d"
+# Prints those of HAOP_MOUNTS that are folders with files, apart from the server's data and WAL.
+_WITH_OTHER_FILES = """
+data=$(readlink -f "$HAOP_DATA") wal=$(readlink -f "$HAOP_DATA/pg_wal")
+echo "$HAOP_MOUNTS" | while IFS= read -r at; do
+    case $data/ in "$at"/*) continue ;; esac
+    case $wal/ in "$at"/*) continue ;; esac
+    case $at in "$data"/*) continue ;; esac
+    if [ -d "$at" ] && [ "$(ls -A "$at" 2>&1)" ]; then echo "$at"; fi
+done
+"""
 # Extensions with which a server connects to others.
 _CONNECTS_OUT = """SELECT extname FROM pg_extension
     WHERE extname ~ '^(dblink|http|pg_net|pglogical|citus|aws_.*|pl(python3?|perl|tcl)u|(?!file).*_fdw)$'"""
@@ -120,6 +131,7 @@ class OldContainerClient:
             restart=_restart_policy(host["RestartPolicy"]),
             removed_when_stopped=bool(host["AutoRemove"]),
             managed_by_haop=IDENTITY in labels or ADOPTED_SERVICE_OF in labels,
+            swarm_service=swarm.service_of(labels),
             user=config["User"],
             environment=environment,
             password=environment.get("POSTGRES_PASSWORD", ""),
@@ -154,9 +166,9 @@ class OldContainerClient:
             return dict(self._client.inspect_image(reference))  # type: ignore[no-untyped-call]
         return None
 
-    def require_capable(self) -> None:
-        """Refuse a container engine that cannot run a cluster."""
-        require_capable(self._client)
+    def require_capable(self, *, needs_host_network: bool = False) -> None:
+        """Refuse a container engine that cannot run haop's containers."""
+        require_capable(self._client, needs_host_network=needs_host_network)
 
     @property
     def is_podman(self) -> bool:
@@ -227,6 +239,22 @@ class OldContainerClient:
             return True
         names = "\n".join(name for name in server.names if name not in server.closed and "\n" not in name)
         return bool(self.sql(old, _CONNECTS_OUT, {**_OPTIONS, "HAOP_DATABASES": names}).strip())
+
+    def mounts_without_backup(self, old: OldContainer, server: OldServer) -> tuple[str, ...]:
+        """Return the mount points of the volumes and folders with files that only the database has, such as a key.
+
+        They are neither in the data directory nor among the application's files.
+        """
+        application = f"{old.project.folder}/" if old.project else ()
+        candidates = [
+            mount.at
+            for mount in old.mounts
+            if mount.at not in {*_SOCKET_FOLDERS, _INIT_SCRIPTS}
+            and not (mount.source.startswith("/") and (mount.read_only or mount.source.startswith(application)))
+            and not users(self._client, mount.source, besides=old.id)
+        ]
+        variables = {"HAOP_MOUNTS": "\n".join(candidates), "HAOP_DATA": server.data}
+        return tuple(sorted(self.shell(old.id, _WITH_OTHER_FILES, old.server_user, variables).splitlines()))
 
     def ask(self, old: OldContainer, login: Login, statement: str) -> str:
         """Run a statement as the given role, with only the server's own settings, and return psql's output."""

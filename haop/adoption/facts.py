@@ -43,6 +43,7 @@ class OldContainer(ContainerSettings):
     restart: str
     removed_when_stopped: bool
     managed_by_haop: bool
+    swarm_service: str | None = None  # if the container is a task of Swarm
     user: str
     environment: Mapping[str, str] = field(repr=False)
     password: str = field(repr=False, default="")  # the one that the database was initialised with
@@ -135,6 +136,7 @@ class OldServer:
     links: tuple[str, ...] = ()  # symbolic links in the data directory
     pending: tuple[str, ...] = ()  # settings that a reload or a restart would change
     connects_out: bool = False  # to other servers, or may do so
+    mounts_without_backup: tuple[str, ...] = ()  # mount points; only the database has them
     free_bytes: int = 0  # on the disk for the standbys' volumes
 
     @classmethod

@@ -91,7 +91,11 @@ def plan(
             raise Refused(f"{old.name} has PostgreSQL {old.version}, and is adopted with its own image", hint=hint)
         with alongside(check_version):
             old, server = docker.with_exact_image(old), docker.query_server(old)
-            server = replace(server, connects_out=bool(old.networks) and docker.connects_out(old, server))
+            server = replace(
+                server,
+                connects_out=bool(old.networks) and docker.connects_out(old, server),
+                mounts_without_backup=docker.mounts_without_backup(old, server),
+            )
         obstacle = "Podman does not report that a service is asked to stop" if docker.is_podman else None
     server = options.additions.removed_from(server) if options.additions else server
     obstacle = obstacle if in_place else "only a service that is adopted in the folder of its Compose file can do that"

@@ -9,6 +9,7 @@ from haop.adoption import service_keys
 from haop.adoption.facts import OldContainer, OldDatabase, OldServer, Remark
 from haop.adoption.service_keys import KeyHandling
 from haop.application.adoption_record import AdoptedVolume
+from haop.docker import swarm
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.hint import Hint, sql_for_each, tablespace_removal
@@ -20,7 +21,18 @@ _OLDEST, _SCRAM_SINCE = 9.6, 10
 
 def container_problems(old: OldContainer) -> list[Remark]:
     """Return the problems of the container, which can be found without querying the server."""
-    return [*_image_problems(old)] or [*_runtime_problems(old)]
+    return [*_image_problems(old)] or [*swarm_problems(old)] or [*_runtime_problems(old)]
+
+
+def swarm_problems(old: OldContainer) -> Iterator[Remark]:
+    """Yield the problem of a Swarm task. No other hint applies to one: `docker start` could start a second server."""
+    if old.swarm_service:
+        data = PurePosixPath(old.environment.get("PGDATA", ""))
+        mount = max(
+            (each for each in old.mounts if data.is_relative_to(each.at)), key=lambda m: len(m.at), default=None
+        )
+        hint = swarm.way_out(old.swarm_service, has_named_volume=bool(mount and not mount.anonymous))
+        yield Remark(code="swarm", message=swarm.problem(old.swarm_service), hint=hint)
 
 
 def _image_problems(old: OldContainer) -> Iterator[Remark]:

@@ -478,6 +478,12 @@ def _data_remarks(server: OldServer, spec: ClusterSpec, dropped: Sequence[str]) 
             code="other-databases",
             message=f"these databases are replicated too, and otherwise unchanged: {', '.join(others)}",
         )
+    if server.mounts_without_backup:
+        yield Remark(
+            code="mounts-without-backup",
+            message=f"no backup has {', '.join(server.mounts_without_backup)}, which only the database mounts",
+            hint="if the data need these files, such as a key, keep a copy of them elsewhere",
+        )
     if not server.checksums:
         yield Remark(
             code="checksums-off",

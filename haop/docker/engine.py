@@ -37,6 +37,7 @@ _LOG = logging.getLogger(__name__)
 _OLDEST_API = (1, 41)
 _OLDEST_PODMAN = [5, 1]
 _LEAKING_SDKS = ("7.1.", "7.2.")  # see `_connect_unix`
+_MAPPED_USERS = 65536
 _SECONDS = 60
 _RETRY_SECONDS = 10
 _LOOPBACK = {"localhost", "127.0.0.1", "::1"}
@@ -106,15 +107,35 @@ def podman_version(client: APIClient) -> str | None:
     return next((str(each["Version"]) for each in components if "Podman" in each.get("Name", "")), None)
 
 
-def require_capable(client: APIClient) -> None:
-    """Refuse an engine whose API cannot change a restart policy: without that no node can be fenced.
+def require_capable(client: APIClient, *, needs_host_network: bool = False) -> None:
+    """Refuse an engine on which haop's containers cannot work, or whose API cannot fence a node by its restart policy.
 
     Raises:
-        Refused: names the engine.
+        Refused: with the reason.
     """
+    with translate_errors("ask Docker for its settings"):
+        facts = client.info()
+    if problem := remapping_problem(facts, os.geteuid(), needs_host_network=needs_host_network):
+        raise Refused(
+            f"Docker runs with userns-remap: {problem}",
+            hint="use a Docker without userns-remap. If you remove it from /etc/docker/daemon.json, Docker no longer "
+            "shows its present containers and volumes: pg_dump your data first",
+        )
     if (found := podman_version(client)) and [int(each) for each in re.findall(r"\d+", found)[:2]] < _OLDEST_PODMAN:
         hint = "haop needs Podman 5.1 or newer, or Docker"
         raise Refused(f"Podman {found} cannot change the restart policy of a container", hint=hint)
+
+
+def remapping_problem(facts: Mapping[str, Any], user: int, *, needs_host_network: bool) -> str | None:
+    """Return why userns-remap keeps haop's containers from working for a user; `facts` are those of `docker info`."""
+    if "name=userns" not in (facts.get("SecurityOptions") or ()):
+        return None
+    if needs_host_network:
+        return "the backup service needs the machine's network, which Docker then refuses to share"
+    # Docker names its folder after the IDs that a container's root has on the machine.
+    root = re.search(r"/(\d+)\.\d+$", facts["DockerRootDir"])
+    is_unmapped = root and not 0 <= user - int(root[1]) < _MAPPED_USERS
+    return "haop's containers cannot read the private files of your project" if is_unmapped else None
 
 
 @contextmanager

@@ -33,6 +33,7 @@ class Accounts:
             user=self._secrets.admin_user,
             password=self._secrets.admin_password,
             ca=self._authority if self._authority.exists() else None,
+            tries_tls=not self._spec.deployment.manages_nodes,
             session=settings.superuser_settings(self._spec.postgres),
         )
 

@@ -124,6 +124,7 @@ class Login:
     ca: Path | None = None
     session: Mapping[str, str] = field(default_factory=dict)  # for haop's own sessions; the application's has none
     pooled: bool = False  # through PgBouncer
+    tries_tls: bool = False  # without a CA: the user's own server may demand TLS, with a certificate that haop lacks
     certificate: Path | None = None  # in place of the password; its key is beside it
 
     def parameters(self) -> dict[str, Any]:
@@ -136,7 +137,7 @@ class Login:
             "user": self.user,
             "password": self.password,
             "dbname": self.database,
-            **({} if self.ca else {"sslmode": "disable"}),
+            **({} if self.ca else {"sslmode": "prefer" if self.tries_tls else "disable"}),
             **verification,
         }
 

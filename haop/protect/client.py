@@ -3,10 +3,11 @@
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import Any
 
-from haop.docker import listing
+from haop.backup.config import Archive
+from haop.docker import listing, swarm
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
@@ -19,6 +20,7 @@ from haop.protect.records import ORIGIN
 
 _LABEL = "com.docker.compose"
 _PROBE_SECONDS = 2.0
+_BOOT_ID, _NAMESPACE = "/proc/sys/kernel/random/boot_id", "/proc/self/ns/net"  # two kernels number namespaces alike
 # The user's synchronous standby may be away.
 _SESSION = {
     "PGOPTIONS": libpq_options(
@@ -61,7 +63,7 @@ class WithUsersContainer(Containers):
         assert wanted
         if wanted.name:
             listed = self.client.containers(all=True, filters={"name": wanted.name})
-            return [each for each in listed if f"/{wanted.name}" in each["Names"]]
+            return [each for each in listed if f"/{wanted.name}" in each["Names"] and not swarm.is_ended_task(each)]
         labels = [f"{_LABEL}.project={wanted.project}", f"{_LABEL}.oneoff=False"]
         listed = self.client.containers(all=True, filters={"label": labels})
         if named := [each for each in listed if each["Labels"].get(f"{_LABEL}.service") == wanted.service]:
@@ -148,5 +150,17 @@ def routes(
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_DONTROUTE, 1)
             probe.settimeout(_PROBE_SECONDS)
             probe.connect((route.host, route.port))
-            return route, (route if is_local or route in direct or not direct else direct[0])
+            is_for_both = is_local or route in direct or not direct or _shares_network(containers)
+            return route, (route if is_for_both else direct[0])
     return None
+
+
+def _shares_network(containers: Containers) -> bool:
+    """Return whether the backup service is in this process's network namespace.
+
+    With rootless Docker it is from version 29.5 on, and then has no route to the container's own address either.
+    """
+    with suppress(HaopError, OSError):  # the service does not run, or this is no Linux
+        own = [Path(_BOOT_ID).read_text(encoding="ascii").strip(), str(Path(_NAMESPACE).readlink())]
+        return containers.execute(Archive.name, "sh", "-c", f"cat {_BOOT_ID}; readlink {_NAMESPACE}").split() == own
+    return False

@@ -223,10 +223,11 @@ def drop_cluster_roles(inside: ContainerClient, secrets: Secrets) -> None:
 def require_running(cluster: Cluster) -> None:
     """Refuse unless the protected container runs."""
     runtime, container = runtime_of(cluster), cluster.project.spec.container
-    if container and not is_running(runtime.server.inspect()):
-        raise Refused(
-            f"{container} does not run", hint=f"start it: {container.start_command}; then repeat this command"
-        )
+    if container and not is_running(found := runtime.server.inspect()):
+        start = f"start it: {container.start_command}"
+        if container.name and not found:
+            start = "run it again; if it has another name: haop protect NAME"
+        raise Refused(f"{container} does not run", hint=f"{start}; then repeat this command")
 
 
 def runtime_of(cluster: Cluster) -> ContainerRuntime:

@@ -85,7 +85,7 @@ class ObservingEngine(Nodes):
         before_clones: Callable[[], None] | None = None,
     ) -> str:
         """Start haop's services, and set the server up for them if it has the data of the backups."""
-        from haop.protect import setup, swap  # noqa: PLC0415 - `haop status` and the guard need neither
+        from haop.protect import setup, swap  # noqa: PLC0415 - `haop status` needs neither
 
         if SWAP.exists(self.project):
             with progress.step("end the interrupted restore"):

@@ -1,9 +1,11 @@
-"""The guard of a protected container. It follows the container and sends the alerts, and never acts on the database.
+"""The guard of a protected container. It follows the container and sends the alerts, and never starts or stops it.
 
 No failover can be delayed here, so the monitoring runs in the same process, which halves the memory.
 """
 
 import threading
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from haop.cluster import Cluster, trends
@@ -13,6 +15,8 @@ from haop.guard import failed_services, process
 from haop.guard.lifetime import Lifetime
 from haop.guard.problems import Problems, describe_error, run_supervised
 from haop.model.settings import ARCHIVE
+from haop.protect import setup
+from haop.protect.records import Verdict
 from haop.protect.runtime import ContainerRuntime
 from haop.system.clock import scaled
 
@@ -24,8 +28,8 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
     problems = Problems()
     lifetime = Lifetime(cluster.project, lock, lambda subject, error: problems.report(subject, describe_error(error)))
     lifetime.begin(until, problems)
-    threads = {
-        "container": partial(_follow_container, cluster, until),
+    threads: dict[str, Callable[[], None]] = {
+        "container": _ContainerWatch(cluster, until).follow,
         "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
         "trends": partial(_sample_trends, cluster, until),
     }
@@ -46,16 +50,26 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
     lifetime.end()
 
 
-def _follow_container(cluster: Cluster, until: threading.Event) -> None:
-    """Examine the server after each start of its container, and now and then if no WAL arrives."""
-    assert isinstance(cluster.runtime, ContainerRuntime)
-    server = cluster.runtime.server
-    for _ in range(_LOOKS_FOR_A_SESSION):
-        server.examine()
-        if until.wait(_LOOK_SECONDS):
-            return
-    if not cluster.engine.observe().sender(ARCHIVE):  # an image may restart PostgreSQL within the container
-        server.examine(again=True)
+class _ContainerWatch:
+    """Keeps the backups going through the starts and recreations of the user's container."""
+
+    def __init__(self, cluster: Cluster, until: threading.Event) -> None:
+        assert isinstance(cluster.runtime, ContainerRuntime)
+        self._cluster, self._server, self._until = cluster, cluster.runtime.server, until
+        self._start_with_rules = ""
+
+    def follow(self) -> None:
+        """Examine the server after each start of its container, and now and then if no WAL arrives."""
+        for _ in range(_LOOKS_FOR_A_SESSION):
+            examined = self._server.examine()
+            if examined.verdict is Verdict.OWN and examined.of != self._start_with_rules:
+                with suppress(HaopError):  # it has stopped again; the status reports rules that stay away
+                    setup.restore_rules(self._server.client())
+                    self._start_with_rules = examined.of
+            if self._until.wait(_LOOK_SECONDS):
+                return
+        if not self._cluster.engine.observe().sender(ARCHIVE):  # an image may restart PostgreSQL within the container
+            self._server.examine(again=True)
 
 
 def _sample_trends(cluster: Cluster, until: threading.Event) -> None:

@@ -49,6 +49,7 @@ class Plan:
     spec: ClusterSpec  # only for the templates of the new project
     facts: ServerFacts
     has_roles: bool  # of haop, as from a project whose folder is lost
+    mounts_without_backup: tuple[str, ...]
     roles: tuple[str, str] = _ROLES
 
     @property
@@ -68,7 +69,7 @@ def application_of(container: OldContainer, root: Path, spec: ClusterSpec) -> Ap
 def find_container(reference: str, base: Path) -> OldContainer:
     """Return the container with that name, or that of the service in the Compose project of the folder `base`."""
     with connect_client() as docker:
-        docker.require_capable()
+        docker.require_capable(needs_host_network=True)
         found = docker.find(reference, base)
     is_here = found.project is not None and Path(found.project.folder).resolve() == base.resolve()
     if reference == found.service != found.name and not is_here and compose_project.default_file(base):
@@ -129,6 +130,8 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
     Raises:
         Refused: it cannot be protected; the hint has what to change.
     """
+    for task in problems.swarm_problems(found):
+        raise Refused(f"{found.name} cannot be protected: {task.message}", hint=task.hint)
     if not found.running:
         raise Refused(f"{found.name} does not run", hint=f"start it: {selector(found).start_command}")
     if found.version and found.needs_dump:
@@ -165,7 +168,12 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         database = former.database
     has_roles = any(map(server.role, (ADMIN, *_ROLES, setup.GROUP)))
     return Plan(
-        root=root, container=found, spec=spec_of(found, name, server, database), facts=facts, has_roles=has_roles
+        root=root,
+        container=found,
+        spec=spec_of(found, name, server, database),
+        facts=facts,
+        has_roles=has_roles,
+        mounts_without_backup=inside.docker.mounts_without_backup(found, server),
     )
 
 
@@ -204,7 +212,10 @@ def _require_route(containers: Containers, found: OldContainer, server: OldServe
     with translate_errors(f"inspect {found.name}"):
         details = containers.client.inspect_container(found.id)
     if not client.routes(containers, details, server.port, is_local=False):
-        hint = f'if Docker is rootless or in a virtual machine, publish the port: ports: ["127.0.0.1::{server.port}"]'
+        hint = (
+            "with rootless Docker, Docker in a virtual machine, or an overlay or macvlan network, "
+            f'publish the port: ports: ["127.0.0.1::{server.port}"]'
+        )
         if facts.value("listen_addresses") != "*":
             hint = "add this to the end of the container's command, and restart the container: -c listen_addresses='*'"
         raise Refused(f"{found.name} was not changed: this machine cannot reach its port {server.port}", hint=hint)

@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from haop.backup.config import Archive
-from haop.docker import helpers, images, volumes
+from haop.docker import helpers, images, swarm, volumes
 from haop.docker.containers import Containers
 from haop.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
@@ -143,6 +143,14 @@ class ContainerRuntime(ComposeRuntime):
             if container and container.service and origin and all(map(os.path.exists, origin.project["files"])):
                 return  # the restore creates it, and then checks again
             raise Refused(f"{container} does not exist", hint="create it as you always do; then repeat this command")
+        if swarm.service_of(found["Config"]["Labels"]):
+            from haop.adoption.problems import swarm_problems  # noqa: PLC0415 - `haop status` needs none of it
+
+            (task,) = swarm_problems(self.server.client().container)
+            raise Refused(
+                f"haop cannot replace the data of {container}: {task.message}",
+                hint=f"restore beside it: haop copy FOLDER; or {task.hint}; then in haop's folder: haop protect NAME",
+            )
         if (major := self.major_of(found)) != postgres:
             raise Refused(
                 f"{container} has PostgreSQL {major}, which cannot start on a backup of PostgreSQL {postgres}",

@@ -3,10 +3,11 @@
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Self
 
 from haop.errors import Refused
+from haop.model.authentication import ADMIN
 from haop.model.settings import ARCHIVE
 from haop.postgres import roles
 from haop.postgres.connection import query
@@ -14,17 +15,13 @@ from haop.project import Secrets
 from haop.protect.client import ContainerClient
 
 GROUP = roles.GROUP
-# They come first, and match every connection of haop's roles: a later `trust` must admit nobody as one of them.
-RULES = tuple(
-    f"{kind:5} all,replication +{GROUP} {rest:21}  # haop protect"
-    for kind, rest in (("host", "samenet scram-sha-256"), ("host", "all reject"), ("local", "scram-sha-256"))
-)
 _SENDERS = 3  # the receiver, a base backup, and a question
 _MIN_KEPT_MIB, _MAX_KEPT_MIB = 32, 512
 _ABOUT_FILES = """
 for file in "$HAOP_FILE" "$HAOP_DATA/postgresql.auto.conf"; do
     if [ -w "$file" ] || [ ! -e "$file" ]; then echo yes; else echo no; fi
 done
+readlink -f "$HAOP_FILE"
 df -Pk "$HAOP_DATA" | tail -n 1
 """
 
@@ -38,9 +35,11 @@ class ServerFacts:
     senders: Sequence[str]
     verifiers: Mapping[str, str]
     has_rules: bool
+    demands_tls: bool  # of any client, by the user's own rules
     errors: Sequence[str]  # in pg_hba.conf
     edited: Sequence[str]  # the files whose changes a reload applies
     can_add_rules: bool
+    keeps_rules: bool  # the file outlasts the container
     can_alter_system: bool
     free_mib: int
 
@@ -49,16 +48,29 @@ class ServerFacts:
         found = json.loads(client.sql(query("protect/facts")))
         values = {name: value for name, (value, _) in found["settings"].items()}
         paths = {"HAOP_FILE": values["hba_file"], "HAOP_DATA": values["data_directory"]}
-        rules, settings, disk = client.shell(_ABOUT_FILES, **paths).splitlines()
+        rules, settings, file, disk = client.shell(_ABOUT_FILES, **paths).splitlines()
+        lasting = (values["data_directory"], *(mount.at for mount in client.container.mounts if not mount.anonymous))
         return cls(
             **found,
             can_add_rules=rules == "yes",
+            keeps_rules=any(map(PurePosixPath(file).is_relative_to, lasting)),
             can_alter_system=settings == "yes" and values.get("allow_alter_system") != "off",
             free_mib=int(disk.split()[3]) // 1024,
         )
 
     def value(self, name: str) -> str:
         return self.settings[name][0]
+
+    @property
+    def rules(self) -> tuple[str, ...]:
+        """The lines that haop adds to `pg_hba.conf`.
+
+        They come first, and match every connection of haop's roles: a later `trust` must admit nobody as one of them.
+        So they must also demand TLS themselves, if the later lines do.
+        """
+        admitted = "hostssl" if self.demands_tls else "host"
+        lines = ((admitted, "samenet scram-sha-256"), ("host", "all reject"), ("local", "scram-sha-256"))
+        return tuple(f"{kind:5} all,replication +{GROUP} {rest:21}  # haop protect" for kind, rest in lines)
 
     @property
     def missing_settings(self) -> dict[str, str]:
@@ -73,14 +85,14 @@ class ServerFacts:
 
 def require_possible(facts: ServerFacts, name: str) -> None:
     """Refuse if a restart or a read-only file is in the way; the hint has each line to add."""
-    if found := [*_obstacles(facts)]:
+    if found := [*_obstacles(facts, name)]:
         problems, steps = zip(*found, strict=True)
         raise Refused(
             f"{name} was not changed: {'; '.join(problems)}", hint="\n".join((*steps, "then repeat this command"))
         )
 
 
-def _obstacles(facts: ServerFacts) -> Iterator[tuple[str, str]]:
+def _obstacles(facts: ServerFacts, container: str) -> Iterator[tuple[str, str]]:
     senders = _SENDERS + sum(not name.startswith("haop") for name in facts.senders)
     needs = {
         "wal_level": facts.value("wal_level") == "minimal" and "replica",
@@ -96,10 +108,10 @@ def _obstacles(facts: ServerFacts) -> Iterator[tuple[str, str]]:
     if facts.errors:
         yield f"PostgreSQL cannot load {facts.errors[0]}", "correct that line"
     if not (facts.has_rules or facts.can_add_rules):
-        yield (
-            f"{facts.value('hba_file')} is read-only",
-            "\n  ".join(("add these lines at the top of that file:", *RULES)),
-        )
+        file, step = facts.value("hba_file"), "add these lines at the top of that file:"
+        if not facts.keeps_rules:
+            step = f"copy it: docker cp -L {container}:{file} .; mount the copy at that path, with these lines on top:"
+        yield f"{file} is read-only", "\n  ".join((step, *facts.rules))
     if facts.missing_settings and not facts.can_alter_system:
         lines = [f"{name} = {value}" for name, value in facts.missing_settings.items()]
         yield "ALTER SYSTEM cannot write", "\n  ".join(("add these lines to postgresql.conf, and reload it:", *lines))
@@ -110,7 +122,7 @@ def add(client: ContainerClient, secrets: Secrets) -> None:
     facts = ServerFacts.read(client)
     require_possible(facts, client.container.name)
     # First, so that no rule of the user ever applies to the new roles.
-    if _write_rules(client, facts, RULES) == "changed" or ARCHIVE not in facts.senders:
+    if _write_rules(client, facts, facts.rules) == "changed" or ARCHIVE not in facts.senders:
         client.sql("SELECT pg_reload_conf()")
     logins = (
         (secrets.admin_user, "SUPERUSER", secrets.admin_password),
@@ -128,6 +140,15 @@ def add(client: ContainerClient, secrets: Secrets) -> None:
         "SELECT pg_reload_conf()" if facts.missing_settings else "",
     )
     client.sql("\n".join(script), HAOP_ROLES=json.dumps(wanted), HAOP_SETTINGS=json.dumps(facts.missing_settings))
+
+
+def restore_rules(client: ContainerClient) -> None:
+    """Add haop's rules again to a `pg_hba.conf` outside the volumes, which each new container gets from its image."""
+    facts = ServerFacts.read(client)
+    if facts.keeps_rules or facts.has_rules or facts.errors or ADMIN not in facts.verifiers:
+        return
+    if _write_rules(client, facts, facts.rules) == "changed":
+        client.sql("SELECT pg_reload_conf()")
 
 
 def remove(client: ContainerClient, secrets: Secrets) -> list[str]:

@@ -110,3 +110,49 @@ def test_container_with_another_user_and_a_password_on_its_socket():
         shop.await_archive()
         assert_restores(shop)
         assert {path.stat().st_uid for path in shop.volume().rglob("*")} == {1234}
+
+
+def test_rules_outside_the_volumes_return_after_a_recreation_and_the_plan_names_a_volume_without_backup():
+    """As in Supabase's image, which also keeps the key of its Vault in a volume."""
+    start = (
+        "mkdir -p /etc/rules && echo secret >/etc/keys/vault.key && { [ -f /etc/rules/hba ] || "
+        "printf 'local all all trust\\nhost shop shop all scram-sha-256\\n' >/etc/rules/hba; } && "
+        "chown -R postgres /etc/rules && exec docker-entrypoint.sh postgres -c hba_file=/etc/rules/hba"
+    )
+    with plain(command=["sh", "-c", start], volumes=[f"data:{DATA}", "/etc/keys", "/empty"]) as shop:
+        shop.protect()
+        shop.up("--force-recreate")
+        shop.write()
+        shop.await_archive()
+        assert shop.problems(0) == []
+
+        shop.haop("protect", "--undo", "--yes")
+        assert shop.protect("--dry-run", "--json")["mounts_without_backup"] == ["/etc/keys"]
+        assert "no backup has /etc/keys" in shop.protect("--dry-run")
+
+
+def test_server_that_demands_tls_demands_it_of_haop_too():
+    without_tls = (
+        "SELECT DISTINCT usename FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) WHERE NOT ssl AND client_port > 0"
+    )
+    with plain() as shop:
+        inside = ("exec", "-upostgres", f"-w{DATA}", shop.container)
+        shop.docker(
+            *inside, "sh", "-c", "openssl req -new -x509 -nodes -subj /CN=db -out server.crt -keyout server.key"
+        )
+        shop.docker(*inside, "sed", "-i", "s/^host /hostssl /", "pg_hba.conf")
+        shop.sql("ALTER SYSTEM SET ssl = on", "SELECT pg_reload_conf()")
+        shop.protect()
+
+        login = "host=db user=haop_replicator replication=true sslmode=disable"
+        assert "pg_hba.conf rejects" in shop.run("docker", *inside, "psql", "-w", login, code=2).stderr
+        assert shop.sql(without_tls) == ""
+        shop.haop("restore-point", "table")
+        shop.haop("restore", "--table", "orders", "--to-name", "table", "--yes")
+        assert_restores(shop)
+        assert shop.problems(0) == []
+
+        shop.sql("ALTER SYSTEM SET ssl = off", "SELECT pg_reload_conf()")
+        shop.haop("up")
+        shop.write()
+        shop.await_archive()

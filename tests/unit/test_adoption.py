@@ -75,6 +75,8 @@ SERVER = OldServer(
         ({"environment": {"PG_MAJOR": "9.5", "PGDATA": "/x"}}, "version"),
         ({"managed_by_haop": True}, "ours"),
         ({"running": False}, "stopped"),
+        ({"swarm_service": "shop_db"}, "swarm"),
+        ({"swarm_service": "shop_db", "running": False}, "swarm"),
         ({"removed_when_stopped": True}, "auto-remove"),
         ({"user": "1000"}, "user"),
         ({"volume_users": ("backup",)}, "shared-volume"),

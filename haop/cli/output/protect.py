@@ -30,8 +30,9 @@ def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
         "roles": (ADMIN, *planned.roles, setup.GROUP),
         "database": DATABASE,
         "hba_file": planned.facts.value("hba_file"),
-        "hba_lines": setup.RULES,
+        "hba_lines": planned.facts.rules,
         "settings": planned.facts.missing_settings,
+        "mounts_without_backup": planned.mounts_without_backup,
     }
     return Result(_plan_lines(planned, protection), document if is_last else None)
 
@@ -45,13 +46,17 @@ def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
     yield from (f"  setting   {name} = {value} ({_PURPOSES[name]})" for name, value in facts.missing_settings.items())
     if facts.can_add_rules:
         yield f"  rules     at the top of {facts.value('hba_file')}:"
-        yield from (f"    {rule}" for rule in setup.RULES)
+        yield from (f"    {rule}" for rule in facts.rules)
     yield "beside it:"
     yield f"  backups   {protection.backup}"
     yield f"  services  {planned.spec.name}-backup-1; {planned.spec.name}-guard-1, with Docker's socket"
     yield f"  folder    {planned.root}"
     if facts.edited:
         yield f"note: the reload also applies your own changes of {', '.join(facts.edited)}"
+    if facts.can_add_rules and not facts.keeps_rules:
+        yield "note: that file is in no volume; the guard adds the rules to each new container"
+    if planned.mounts_without_backup:
+        yield f"note: no backup has {', '.join(planned.mounts_without_backup)}, which only the database mounts"
     if protection.is_same_disk:
         yield "note: the backups are on the disk of the database; if it fails, both are gone"
     yield "to remove all but the backups: haop protect --undo"

@@ -66,7 +66,7 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
     from haop.docker.volumes import check_adopted  # noqa: PLC0415 - the same
 
     spec = project.spec
-    require_capable(containers.client)
+    require_capable(containers.client, needs_host_network=bool(spec.container))
     wanted = {f"{name}.{key}": path for name, each in spec.sidecars.items() for key, path in each.folders.items()}
     for key, folder in {"compose.init_scripts": spec.compose.init_scripts, **wanted}.items():
         if folder and not (project.root / folder).is_dir():
