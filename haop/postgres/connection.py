@@ -114,6 +114,10 @@ def error_summary(error: psycopg.Error, code: str | None = None) -> str:
     return f"No space left on device: {first}" if disk_full else first
 
 
+# Files that cannot exist: libpq would use those in ~/.postgresql, which may belong to any other server.
+_UNVERIFIED_TLS = {"sslmode": "prefer", "sslrootcert": "/dev/null/none", "sslcert": "/dev/null/none"}
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
     """The role, password and database of a connection, the CA to trust (None: no TLS), and the session's settings."""
@@ -137,7 +141,7 @@ class Login:
             "user": self.user,
             "password": self.password,
             "dbname": self.database,
-            **({} if self.ca else {"sslmode": "prefer" if self.tries_tls else "disable"}),
+            **({} if self.ca else _UNVERIFIED_TLS if self.tries_tls else {"sslmode": "disable"}),
             **verification,
         }
 

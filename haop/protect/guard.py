@@ -4,9 +4,9 @@ No failover can be delayed here, so the monitoring runs in the same process, whi
 """
 
 import threading
-from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster, trends
 from haop.errors import HaopError
@@ -19,6 +19,9 @@ from haop.protect import setup
 from haop.protect.records import Verdict
 from haop.protect.runtime import ContainerRuntime
 from haop.system.clock import scaled
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _LOOK_SECONDS, _LOOKS_FOR_A_SESSION = 2.0, 15
 

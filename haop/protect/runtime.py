@@ -16,6 +16,7 @@ from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
 from haop.model.container_health import NO_CONTAINER
 from haop.model.finding import Gap
+from haop.model.hint import Hint
 from haop.model.service import DiskFacts, Endpoint, Job, Service, ServiceState, State
 from haop.project import Project, Secrets
 from haop.protect import client
@@ -149,7 +150,10 @@ class ContainerRuntime(ComposeRuntime):
             (task,) = swarm_problems(self.server.client().container)
             raise Refused(
                 f"haop cannot replace the data of {container}: {task.message}",
-                hint=f"restore beside it: haop copy FOLDER; or {task.hint}; then in haop's folder: haop protect NAME",
+                hint=Hint(
+                    f"restore beside it: haop copy FOLDER; or {task.hint}; then in haop's folder: haop protect NAME",
+                    includes=[task.hint],
+                ),
             )
         if (major := self.major_of(found)) != postgres:
             raise Refused(

@@ -131,7 +131,9 @@ def test_rules_outside_the_volumes_return_after_a_recreation_and_the_plan_names_
         assert "no backup has /etc/keys" in shop.protect("--dry-run")
 
 
-def test_server_that_demands_tls_demands_it_of_haop_too():
+def test_server_that_demands_tls_demands_it_of_haop_too(tmp_path, monkeypatch):
+    (tmp_path / "root.crt").write_text("the operator's file for another server")
+    monkeypatch.setenv("PGSSLROOTCERT", str(tmp_path / "root.crt"))
     without_tls = (
         "SELECT DISTINCT usename FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) WHERE NOT ssl AND client_port > 0"
     )

@@ -125,7 +125,14 @@ def _adopt() -> Documents:
 
 def _protect() -> Documents:
     spec = replace(SPEC, container=ContainerSpec(project="shop", service="db"))
-    plan = SimpleNamespace(root=ROOT, spec=spec, container=spec.container, roles=(), facts=Mock(missing_settings={}))
+    plan = SimpleNamespace(
+        root=ROOT,
+        spec=spec,
+        container=spec.container,
+        roles=(),
+        facts=Mock(missing_settings={}, rules=()),
+        mounts_without_backup=(),
+    )
     seen = replace(SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW)
     yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), is_last=True), STORE_PLAN)
     yield "protect", with_result(protect.protected(Mock(project=SimpleNamespace(spec=spec)), seen), STORE)
