@@ -12,7 +12,7 @@ from typing import Self
 from haop.backup import choice
 from haop.backup.choice import Choice, Route, WalRun
 from haop.backup.commit import Commit
-from haop.backup.repository import Repository, local_time
+from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService
 from haop.errors import Refused
 from haop.model.lsn import Lsn
@@ -65,7 +65,7 @@ def require_one_point(service: BackupService, repository: Repository, route: Rou
     """
     assert route.time
     rest = choice.wal_run(repository, route.history, chosen.stop)
-    parts = (_before_backup(repository, route, chosen), rest)
+    parts = (wal_before(repository, route, chosen.backup), rest)
     found = candidates(
         (each for wal in parts for each in _read(service, wal, route.time)), route.time, SYSTEM_CLOCK.now()
     )
@@ -74,25 +74,26 @@ def require_one_point(service: BackupService, repository: Repository, route: Rou
         raise Refused(problem, hint=_hint(repository, route, found))
 
 
-def _read(service: BackupService, wal: WalRun, target: datetime) -> list[Crossing]:
-    """Return the transactions of this WAL at which the times pass the target, or run backwards after it."""
-    printed = service.run("crossings", str(wal.start), choice.scan_time(target), *wal.runs) if wal.segments else ""
-    return [*map(Crossing.parse, printed.splitlines())]
-
-
-def _before_backup(repository: Repository, route: Route, chosen: Choice) -> WalRun:
-    """Return the WAL before the chosen backup in which a clock that was ahead may have passed the target already.
+def wal_before(repository: Repository, route: Route, backup: Backup) -> WalRun:
+    """Return the WAL before a backup in which a clock that was ahead may have passed the route's time already.
 
     The times of its files show such a clock. An idle server may have completed no segment meanwhile.
     """
-    assert route.time
-    size, start = repository.segment_bytes, repository.number(chosen.backup.start)
+    if not route.time:
+        return WalRun(start=backup.start, segments=())
+    size, start = repository.segment_bytes, repository.number(backup.start)
     runs = (each.segments for each in choice.wal_runs(repository, route.history))
     earlier = [key for run in runs if run and run[-1][1] >= start - 1 for key in run if key[1] < start]
     ahead = (number for timeline, number in earlier if repository.segments[timeline, number].written > route.time)
     first = min(next(ahead, start), start - _SEGMENTS_BEFORE_BACKUP)
     segments = tuple(key for key in earlier if key[1] >= first)
     return WalRun(start=Lsn((segments[0][1] if segments else start) * size), segments=segments)
+
+
+def _read(service: BackupService, wal: WalRun, target: datetime) -> list[Crossing]:
+    """Return the transactions of this WAL at which the times pass the target, or run backwards after it."""
+    printed = service.run("crossings", str(wal.start), choice.scan_time(target), *wal.runs) if wal.segments else ""
+    return [*map(Crossing.parse, printed.splitlines())]
 
 
 def _hint(repository: Repository, route: Route, found: Sequence[Crossing | None]) -> str:

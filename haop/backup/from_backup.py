@@ -192,8 +192,8 @@ class Origin:
         return _last_commit(service, content, history, first)
 
     def _recover(self, content: Repository, request: Request) -> Recovery:
-        def fetch(backup: Backup) -> None:
-            self._fetch(content.name(backup.timeline, content.number(backup.start)), content.chain(backup))
+        def fetch(backup: Backup, first_segment: tuple[int, int]) -> None:
+            self._fetch(content.name(*first_segment), content.chain(backup))
 
         with self._progress.step("fetch a backup, and read its WAL" if self._store else "read the WAL"):
             return Recovery(self._service, content, request.target, accept_loss=request.accept_loss, fetch=fetch)

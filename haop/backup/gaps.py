@@ -16,15 +16,17 @@ from haop.system.tolerance import tolerated
 
 _ACTION = "archive gap"
 _REPORTED_FOR = timedelta(days=7)
-_AFTER_PROMOTION = timedelta(minutes=5)
+_AFTER_PROMOTION = timedelta(minutes=5)  # for the backup service to find that it has missed the other machine's WAL
 
 
 def to_report(project: Project, gaps: Sequence[ArchiveGap]) -> tuple[ArchiveGap, ...]:
     """Return the gaps of the last week, without those from the time in which the other machine took the writes."""
     now = SYSTEM_CLOCK.now()
     recent = tuple(each for each in gaps if now - each.found_at < _REPORTED_FOR)
-    if recent and (promoted_at := planned_work.promotion_within(project, _REPORTED_FOR + _AFTER_PROMOTION)):
-        return tuple(each for each in recent if each.found_at > promoted_at + _AFTER_PROMOTION)
+    if recent and (promoted_at := planned_work.promotion_within(project, 2 * _REPORTED_FOR)):
+        return tuple(
+            each for each in recent if each.backup_at > promoted_at or each.found_at > promoted_at + _AFTER_PROMOTION
+        )
     return recent
 
 

@@ -44,7 +44,7 @@ class Recovery:
         target: Target,
         *,
         accept_loss: bool = False,
-        fetch: Callable[[Backup], None] = lambda _: None,
+        fetch: Callable[[Backup, tuple[int, int]], None] = lambda *_: None,
     ) -> None:
         """Choose the backup.
 
@@ -53,14 +53,14 @@ class Recovery:
             repository: the repository's contents, including files that are yet to be fetched.
             target: what to restore.
             accept_loss: recover as far as possible if the target cannot be reached.
-            fetch: copies a backup and the WAL after it into the repository.
+            fetch: copies a backup, and the WAL from a timeline's segment on, into the repository.
 
         Raises:
             Refused: no backup can be used for the target.
         """
         self.service, self.repository, self.accept_loss, self._fetch = service, repository, accept_loss, fetch
         self.route = choice.find_route(repository, target, SYSTEM_CLOCK.now())
-        self._before = target.before
+        self._before, self._is_test = target.before, target.is_test
         self.warnings: list[str] = []
         # Of the data that `stage` has recovered: the databases with their owners, the largest first; their settings.
         self.databases: list[tuple[str, str]] = []
@@ -69,10 +69,6 @@ class Recovery:
         self._damaged: set[str] = set()
         self._archive_lag: str | None = None
         self.choice = self._choose()
-        if self.route.time and repository.has_older_script:
-            self._warn("a clock that was set back is not noticed until haop up has updated the backup service")
-        elif self.route.time:
-            clock_steps.require_one_point(service, repository, self.route, self.choice)
 
     @classmethod
     def plan_for_running(
@@ -154,19 +150,28 @@ class Recovery:
         for backup in self.route.backups:
             if not self._damaged.isdisjoint(self.repository.chain(backup)):
                 continue
-            if backup.parent and self.repository.has_older_script:  # it would keep stale visibility maps
+            # That script would keep stale visibility maps, which do not matter to a test.
+            if backup.parent and self.repository.has_older_script and not self._is_test:
                 self._warn("incremental backups are not used until haop up has updated the backup service")
                 continue
-            self._fetch(backup)
+            earlier = clock_steps.wal_before(self.repository, self.route, backup).segments
+            self._fetch(backup, earlier[0] if earlier else (backup.timeline, self.repository.number(backup.start)))
             found = (
                 self._find_stop_before(backup, self._before.lsn)
                 if self._before
                 else self._find_stop(backup, self.route)
             )
             if found:
+                self._require_one_point(found)
                 return replace(found, missing=found.missing or self._archive_lag)
         hint = "see all damage: haop backup verify"
         raise Refused(f"cannot restore {self.route.title}: {'; '.join(self.warnings)}", hint=hint)
+
+    def _require_one_point(self, found: Choice) -> None:
+        if self.route.time and self.repository.has_older_script:
+            self._warn("a clock that was set back is not noticed until haop up has updated the backup service")
+        elif self.route.time:
+            clock_steps.require_one_point(self.service, self.repository, self.route, found)
 
     def _find_stop(self, backup: Backup, route: Route) -> Choice | None:
         wal = choice.wal_run(self.repository, route.history, backup.start)
@@ -235,14 +240,14 @@ class Recovery:
         Raises:
             HaopError: the recovery failed; the recovered data are deleted.
         """
-        damaged: list[str] = []
+        unusable: list[tuple[str, bool]] = []  # a backup, and whether it is damaged
 
         def on_line(line: str) -> None:
             kind, _, rest = line.partition(" ")
             if kind == "haop:":
                 say(rest)
             elif kind in {"damaged", "uncombinable"} and rest in self.repository.chain(self.choice.backup):
-                damaged.append(rest)
+                unusable.append((rest, kind == "damaged"))
 
         if node:
             RESTORING_NODE.write(self.service.cluster.project, node)
@@ -255,16 +260,17 @@ class Recovery:
                     words = ("recover", *map(str, arguments), str(self.repository.highest), *purpose)
                     yield from self.service.run_isolated(words, on_line, node=node)
             except HaopError as error:
-                if not damaged:
+                if not unusable:
                     raise
-                self._fall_back(damaged.pop(), error)
+                backup, is_damaged = unusable.pop()
+                self._fall_back(backup, error, is_damaged=is_damaged)
             else:
                 return
 
-    def _fall_back(self, backup: str, error: HaopError) -> None:
+    def _fall_back(self, backup: str, error: HaopError, *, is_damaged: bool) -> None:
         self._damaged.add(backup)
         self._warn(error.message)
-        if not self.service.read_only:
+        if is_damaged and not self.service.read_only:
             with suppress(HaopError):  # verify fails and marks the backup, so that no incremental one builds on it
                 self.service.run("verify", backup)
         self.choice = self._choose()

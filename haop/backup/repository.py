@@ -191,6 +191,11 @@ class ArchiveGap:
     backup: str  # the newest one before the gap
     last_commit: datetime | None  # that a restore of that backup reaches
 
+    @property
+    def backup_at(self) -> datetime:
+        """The start time of the backup."""
+        return _start_time(self.backup)
+
     @classmethod
     def parse(cls, line: str) -> Self:
         """Parse a line that `record_gap` of `backup.sh` has written; raise `ValueError` if it is damaged."""

@@ -55,7 +55,7 @@ recover() {  # ID, timeline, LSN, SEGMENT:OFFSET of its end or "-", the highest 
     require_unpacker
     kill_leftover_server
     # A standby goes on with WAL that may refer to the maps, so it cannot do without them.
-    if [ "$purpose" = standby ] && may_have_stale_maps; then refuse_chain 'its visibility maps may be stale'; fi
+    if [ "$purpose" = standby ] && may_have_stale_maps; then refuse_chain 'cannot start a standby: its visibility maps may be stale'; fi
     assemble
     progress 'replay WAL'
     replay
@@ -121,12 +121,12 @@ combine() {  # the folders of a chain, the oldest first
     if wait_throttled; then return; fi
     # pg_combinebackup has deleted its output, so the disk has room again.
     if grep -qE 'No space left|quota exceeded|wrote [0-9]+ of' "$private/log"; then refuse "the disk of $folder is full: free some space"; fi
-    refuse_chain "$(error_of "$(cat "$private/log")")"
+    refuse_chain "cannot be combined with its parents: $(error_of "$(cat "$private/log")")"
 }
 
-refuse_chain() {  # the reason
+refuse_chain() {  # the end of a sentence about the backup
     echo "uncombinable $id" >&2
-    refuse "backup $id cannot be combined with its parents: $1"
+    refuse "backup $id $1"
 }
 
 # Whether an incremental backup of the chain lacks the label of has_whole_maps. backup_label is the first file of an archive.

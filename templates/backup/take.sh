@@ -21,7 +21,7 @@ take() {  # prints the new backup's line of list_backups
         list_backups | grep "^$(newest_restorable) "
         return
     fi
-    record_gap || true  # the new backup would hide it
+    record_gap || true
     rm -rf "$backups"/.[0-9]*
     id=$(timestamp_ago 0)
     if [ -e "$backups/$id" ]; then  # two in one second
@@ -48,6 +48,7 @@ take() {  # prints the new backup's line of list_backups
     fi
     end=$(manifest_field End-LSN | head -n 1) timeline=$(manifest_field Timeline | head -n 1)
     await_received "$timeline" "$end"
+    (record_gap) || true  # the backup's checkpoint may have caused one, which the backup would hide
     start=$(manifest_field Start-LSN | tail -n 1)
     is_continuous_from "$start" || is_continuous_from "$start" || refuse "$gap_in_backup"  # see newest_restorable
     record_names || true  # not earlier: a list needs all later WAL, and that before the first backup is pruned
@@ -61,9 +62,9 @@ take() {  # prints the new backup's line of list_backups
     list_backups | grep "^$id "
 }
 
-# A later backup that cannot be used may have been uncombinable, and so would this one be. A restore changes files without WAL.
+# A chain ends where pg_combinebackup refuses it, at a backup that cannot be used, and at a restore, which changes files without WAL.
 can_be_parent() {  # ID
-    [ "$incremental_backups" ] && [ "$1" ] && ! is_in_future "$1" || return 1
+    [ "$incremental_backups" ] && [ "$1" ] && ! is_in_future "$1" && ! grep -qs 'cannot be combined' "$repository/untried" || return 1
     read -r last _ parent_timeline _ <<LAST
 $(list_backups | tail -n 1)
 LAST
@@ -79,6 +80,7 @@ incremental_backup() {
 # Older minor versions do not name the visibility map's blocks in the WAL, so an incremental backup misses their changes. The
 # version that wrote the WAL since the parent is known only if one run of this server has written all of it.
 has_whole_maps() {
+    if [ "$whole_maps_from" = "${major}0000" ]; then return; fi
     [ "$parent_timeline" = "$timeline" ] && [ "$(query_primary "SELECT current_setting('server_version_num')::int >= $whole_maps_from
         AND pg_postmaster_start_time() < '$parent'")" = t ]
 }

@@ -92,7 +92,6 @@ SPACE
     for part in $(printf '%s\n' "$answer" | sed -n 's/^damaged //p'); do
         echo 'a file differs from the manifest' | write_file "$backups/$part.unusable"
     done
-    if printf '%s\n' "$answer" | grep -qx "uncombinable $id"; then echo 'pg_combinebackup refuses it' | write_file "$backups/$id.unusable"; fi
     if printf '%s\n' "$answer" | grep -qx damaged; then
         unsound "$id"
         refuse "$(printf '%s\n' "$answer" | sed -n 's/^haop: damage: //p' | head -n 1)"

@@ -26,6 +26,7 @@ class Backups:
         cluster = with_repository(support.make_project(folder / "shop"), self.home, 'keep = "10d"\nminimum = 1')
         self._environment = {**cluster.services()["backup"].environment, "PATH": os.environ["PATH"]}
         functions = cluster.stack()["backup.sh"].partition("# --- The command.")[0]
+        functions = functions.replace("\ntake() {", "\nreal_take() {")
         without_server = "confirmed=; require_writer() { :; }; take() { :; }"
         disk = 'df() { echo; echo disk 100 - "${FREE:-50}"; }'
         self._script.write_text(f'{functions}\n{disk}\n{without_server}\neval "$@"\n')
@@ -85,6 +86,25 @@ def test_any_gap_after_the_newest_backup_is_recorded_once_and_ends_the_pause_aft
     backups.run("record_gap")
     health = backups.read().health
     assert ([each.backup for each in health.gaps], health.is_cut_off) == ([name], True)
+
+
+@pytest.mark.parametrize(("resumes", "is_kept"), [(9, True), (10, False)])
+def test_gap_during_a_backup_is_recorded_and_the_backup_is_kept_only_with_its_wal(backups, resumes, is_kept):
+    """The backup's own checkpoint removes the WAL that a slow receiver lacks."""
+    older = backups.add(1)
+    manifest = '"PostgreSQL-Backup-Manifest-Version": %s\\n"Timeline": 1\\n"Start-LSN": "0/9000028"\\n"End-LSN": "0/9000100"\\n'
+    server = f"""
+        identify_primary() {{ :; }}; query_primary() {{ :; }}; record_names() {{ :; }}; last_commit_of_run() {{ :; }}
+        base_backup() {{ mkdir "$new"; printf '{manifest}' "$manifest_version" >"$new/backup_manifest"; }}
+        await_received() {{ segment_size; echo WAL >"$wal/{Lsn(resumes * SIZE).segment(1, SIZE)}.gz"; }}"""
+    backups.run(f"{server}; ticker=; (real_take full) || true")
+    assert [each.backup for each in backups.read().health.gaps] == [older]
+    assert len(backups.run("list_backups")) == 1 + is_kept
+
+
+def test_backup_is_taken_while_the_receiver_is_behind(backups):
+    behind = "is_current() { false; }; received_lsn() { echo 0/1000000; }"
+    assert "take a scheduled backup (full)" in backups.run(f"{behind}; tend")[0]
 
 
 def test_marks_from_the_future_delay_neither_backups_nor_tests(backups):

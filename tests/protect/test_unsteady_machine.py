@@ -71,7 +71,8 @@ def test_gap_is_announced_and_closed_and_the_period_before_it_ends_with_its_last
     shop.docker("exec", shop.backup, "touch", f"{_MEMORY}/go-on")
     wait_until(lambda: len([*shop.repository.glob("backups/*.info")]) == 2, deadline=50, waiting_for="a new backup")
     before, _ = shop.haop("backup", "list", "--json")["ranges"]
-    assert (end := datetime.fromisoformat(before["end"])) >= last_commit  # haop commits, too
+    end = datetime.fromisoformat(before["end"])
+    assert end >= last_commit  # haop commits, too
     since = f"between {end.astimezone(UTC):%F %T} UTC"
     wait_until(
         lambda: any(since in each["message"] for each in receiver.messages), deadline=60, waiting_for="a message"
@@ -93,7 +94,7 @@ def test_receiver_that_waits_for_its_disk_is_not_cut_off_again_and_again(shop):
         signal_receiver(shop, "STOP")
         time.sleep(4)  # the usual timeout is 3 s
         signal_receiver(shop, "CONT")
-    assert cuts() - before <= 2
+    assert 1 <= cuts() - before <= 2
     shop.await_archive()
 
 
@@ -115,7 +116,6 @@ def test_corrected_clock_stops_no_backup_and_time_target_names_the_candidates(sh
     in_time = shop.write()
     target = datetime.now(UTC).isoformat()
     shop.sql("DELETE FROM orders WHERE id <= 300")
-    time.sleep(1)
     until = datetime.now(UTC).isoformat()
     latest = shop.write()
 
@@ -126,7 +126,9 @@ def test_corrected_clock_stops_no_backup_and_time_target_names_the_candidates(sh
     assert [restored_orders(shop, "--to-lsn", lsn) for lsn in options] == [at_step, in_time]
     assert restored_orders(shop, "--to-time", before_step) == early
     assert restored_orders(shop, "--latest") == latest
-    listed = shop.haop("backup", "changes", "--since", before_step, "--until", until, "--json")["changes"]
+    listed = shop.haop("backup", "changes", "--table", "orders", "--since", before_step, "--until", until, "--json")[
+        "changes"
+    ]
     assert [each["rows"] for each in listed if each["kind"] == "deleted"] == [200]
 
     shop.haop("backup")  # a restore from this one does not read the WAL with the step

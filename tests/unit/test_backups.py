@@ -320,6 +320,18 @@ def test_each_passage_of_a_time_target_is_a_candidate(minutes, points):
     assert found == [None if at is None else commits[at] for at in points]
 
 
+def test_time_target_fetches_the_wal_in_which_a_clock_may_have_been_ahead():
+    def fetched(target):
+        calls, service = [], Mock()
+        service.scan.return_value = Scan(stop=Lsn(7 * SIZE), later=Lsn(7 * SIZE + 100))
+        service.run.return_value = ""
+        Recovery(service, parse(listing(*segments(2, [5]))), target, fetch=lambda _, first: calls.append(first))
+        return calls
+
+    assert fetched(Target(time=NOW + timedelta(hours=7))) == [(1, 2)]
+    assert fetched(Target()) == [(2, 6)]
+
+
 @pytest.fixture(scope="module")
 def script() -> Iterator[Path]:
     """The archive's script, as `haop up` renders it."""
