@@ -1,6 +1,8 @@
 # --- The cluster of the new version.
 
 prepare() {  # method, options of initdb
+    # The user postgres of the new image may have another number. The folders of the data stay closed.
+    if ! as_postgres test -x "$HAOP_VOLUME"; then chmod a+x "$HAOP_VOLUME"; fi
     if [ "$1" = link ]; then import_programs; fi
     shift
     create_cluster "$@"

@@ -43,6 +43,8 @@ put_back() {
 # The standbys replay this, so it must not change the limits of which the control file has a copy.
 readmit() {  # haop's superuser
     case $(control_value "$PGDATA" 'Database cluster state') in *' archive '* | *' in recovery') return ;; esac  # it has run since
+    # A node of the other image has taken over the whole volume, perhaps for another number of the user postgres.
+    if [ "$in_container" ]; then find "$HAOP_VOLUME" ! -user postgres -exec chown -h postgres:postgres {} +; fi
     rm -f "$PGDATA/standby.signal"
     cat "$HAOP_SECRETS/superuser_password" >"$private/password"
     "${bin}pg_controldata" -D "$PGDATA" | awk -F ': *' '
