@@ -41,8 +41,8 @@ note_recovery_as_saved() {  # crash recovery has added only checkpoints, which t
 }
 
 # Recovery replays a segment of an older timeline to its end, even after the point where the primary left that timeline,
-# and then streams without an error. So the segment is truncated at that point; the rest is kept beside the data
-# directory.
+# and then streams without an error. So the segment is truncated at that point; later records are kept beside the
+# data directory.
 truncate_at_forks() {
     size=$(control_value "$PGDATA" 'Bytes per WAL segment')
     printf '%s\n' "$history" | forks | while read -r timeline lsn; do
@@ -50,13 +50,19 @@ truncate_at_forks() {
         file=$(segment_name "$timeline" "$at") offset=$((at % size))
         if [ ! -f "$PGDATA/pg_wal/$file" ]; then continue; fi
         if [ "$(tail -c "+$((offset + 1))" "$PGDATA/pg_wal/$file" | tr -d '\000' | head -c 1 | wc -c)" -eq 0 ]; then continue; fi
-        rm -rf "$discarded/.making"
-        mkdir -p "$discarded/.making"
-        cp "$PGDATA/pg_wal/$file" "$discarded/.making/$file"
-        segment_end=$(lsn_of "$(((at / size + 1) * size))")
-        name_saved_wal "$timeline" "$lsn" "$(end_of_wal "$timeline" "$lsn" "$segment_end")"
+        save_rest_of_segment "$timeline" "$lsn" "$file" "$((at - offset))"
         truncate_segment "$PGDATA/pg_wal/$file" "$offset"
     done
+}
+
+# Saves nothing if the rest is only a torn record, or the old pages of a recycled segment.
+save_rest_of_segment() {  # timeline, LSN of the fork, name of the segment, its position
+    to=$(end_of_wal "$1" "$2" "$(lsn_of "$(($4 + size))")")
+    if [ "$(position "$to")" -le "$(position "$2")" ] && ! continues_after_end "$1" "$PGDATA/pg_wal/$3" "$4"; then return; fi
+    rm -rf "$discarded/.making"
+    mkdir -p "$discarded/.making"
+    cp "$PGDATA/pg_wal/$3" "$discarded/.making/$3"
+    name_saved_wal "$1" "$2" "$to"
 }
 
 truncate_segment() {  # file, bytes to keep: replaces the file atomically

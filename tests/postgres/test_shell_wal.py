@@ -132,6 +132,28 @@ def test_node_script_finds_the_end(written: Written, tmp_path: Path, content: Ca
     assert find_end(written, tmp_path) == [wal.end(Lsn(written.start))]
 
 
+@pytest.mark.parametrize(
+    ("content", "is_kept"),
+    [
+        (lambda w: w.cut(page_of(w.start) + PAGE, recycled=True)[: w.start - w.base + 8] + b"\1" * PAGE, False),
+        (lambda w: w.content, True),
+        (lambda w: w.content[: w.start - w.base] + bytes(64) + w.content[w.start - w.base + 64 :], True),
+    ],
+    ids=["torn record", "records", "records behind damage"],
+)
+def test_only_records_after_a_fork_are_kept(
+    written: Written, tmp_path: Path, content: Callable[[Written], bytes], is_kept: bool
+) -> None:
+    written.store(tmp_path / "pg_wal", content(written).ljust(SEGMENT, b"\0"))
+    commands = f"control_value() {{ echo {SEGMENT}; }}; log_line() {{ :; }}; truncate_at_forks"
+    variables = {"PGDATA": tmp_path, "bin": f"{written.programs}/", "HAOP_NODE": "db1", "discarded": tmp_path / "kept"}
+    call((*NODE, "node/discarded_wal.sh"), commands, history=f"1 {Lsn(written.start)}", **variables)
+    ranges = [path.name.split("-")[1:3] for path in tmp_path.glob("kept/*")]
+    assert [begin != end for begin, end in ranges] == [True] * is_kept
+    segment = (tmp_path / "pg_wal" / written.layout.name(written.base // SEGMENT)).read_bytes()
+    assert segment == written.cut(written.start)[:SEGMENT]
+
+
 def test_commits_up_to_a_limit_are_found_although_later_segments_exist(written: Written, tmp_path: Path) -> None:
     """A superseded machine counts its own commits so, and usually has recycled segments after their end."""
     written.store(tmp_path / "pg_wal", written.content)
