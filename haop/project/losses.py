@@ -3,6 +3,7 @@
 Over several hosts it is a copy of the record in etcd (`shared_losses`), for the time when etcd is down or has lost it.
 """
 
+import json
 import logging
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -11,8 +12,10 @@ from dataclasses import asdict, replace
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
+from haop.model.lsn import Lsn
 from haop.project import Project
 from haop.state.core.failover import LOSSES_FOLDER, OPEN_LOSSES, Loss
+from haop.state.core.operations import SALVAGE
 from haop.state.record import Damaged
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
@@ -72,13 +75,25 @@ def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding
 
     The findings name no node, so that they block no switchover. `silent` has the addresses of hosts that do not answer.
     """
-    for loss in refresh(project, silent):
+    for recorded in refresh(project, silent):
+        loss = replace(recorded, kept=" and ".join(_salvaged(project, recorded)) or recorded.kept)
         yield Finding(
             code="commits-lost",
             severity=Severity.ERROR,
             message=f"acknowledged writes {'are' if loss.end else 'may be'} lost: {loss}",
             hint="find out what your application must write again, then: haop acknowledge",
         )
+
+
+def _salvaged(project: Project, loss: Loss) -> Iterator[str]:
+    """Yield the folders of discarded WAL that have a part of the loss. A rejoin may add one after it was recorded."""
+    for path in sorted(SALVAGE.path(project).glob("[!.]*/meta.json")):
+        with suppress(OSError, ValueError, TypeError, KeyError):  # `haop salvage list` shows such a folder
+            meta = json.loads(path.read_bytes())
+            begin, end = (Lsn.parse(meta[key]).position for key in ("from_lsn", "to_lsn"))
+            is_same_history = meta["timeline"] == loss.timeline or meta["node"] == loss.node
+            if is_same_history and begin <= (loss.end - 1 if loss.end else loss.begin) and end > loss.begin:
+                yield f"{SALVAGE.in_project}/{path.parent.name}"
 
 
 def add(project: Project, loss: Loss) -> None:
