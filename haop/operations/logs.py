@@ -96,7 +96,8 @@ def events(
 
 def format_event(event: Event) -> str:
     """Return an event in one line."""
-    parts = [event.actor, event.action, event.node or "", event.outcome]
+    is_named_twice = event.action.startswith(f"{event.actor} ")  # the guard's user in its container is "guard"
+    parts = ["" if is_named_twice else event.actor, event.action, event.node or "", event.outcome]
     duration = "" if event.duration_seconds is None else f" in {event.duration_seconds:.1f} s"
     return " ".join(part for part in parts if part) + duration + (f": {event.detail}" if event.detail else "")
 

@@ -10,7 +10,7 @@ import pytest
 
 from haop.model.config.spec import ClusterSpec
 from haop.operations import logs
-from haop.project import Project
+from haop.project import Event, Project
 from haop.state import event_log
 from haop.state.core.operations import EVENTS
 from tests.support import bytes_read
@@ -112,3 +112,10 @@ def test_concurrent_writers_lose_no_event(tmp_path: Path, monkeypatch: pytest.Mo
         writer.join()
     details = {event.detail for event in project.events()}
     assert {f"{writer}: {number}" for writer in range(4) for number in range(200)} == details
+
+
+@pytest.mark.parametrize(
+    ("actor", "line"), [("guard", "guard failover db2 done"), ("dba", "dba guard failover db2 done")]
+)
+def test_guard_is_named_once(actor: str, line: str) -> None:
+    assert logs.format_event(Event(at=_START, actor=actor, action="guard failover", outcome="done", node="db2")) == line
