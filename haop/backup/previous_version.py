@@ -12,10 +12,11 @@ from haop.backup.repository import Lineage
 from haop.errors import Refused
 
 
-def copy_command(lineage: Lineage, *, offsite: bool) -> str:
+def copy_command(lineage: Lineage, *, offsite: bool, image: str | None = None) -> str:
     """Return the `haop copy` command that restores the latest state of these backups into a separate, new cluster."""
     version = lineage.repository.postgres or "VERSION"
-    return f"haop copy ../postgres{version}{' --offsite' if offsite else ''} --line {lineage.name} --postgres {version}"
+    options = f"--line {lineage.name} --postgres {version}" + (f" --image {image}" if image else "")
+    return f"haop copy ../postgres{version}{' --offsite' if offsite else ''} {options}"
 
 
 def refuse_older_target(target: Target, lineages: Sequence[Lineage], now: datetime, *, offsite: bool) -> None:
@@ -31,7 +32,8 @@ def refuse_older_target(target: Target, lineages: Sequence[Lineage], now: dateti
     versions = " and ".join(dict.fromkeys(str(lineage.repository.postgres or "?") for lineage in having))
     raise Refused(
         f"that moment is in the backups of PostgreSQL {versions}, which were set aside",
-        hint=f"restore it as a new project, and take what you need from there with pg_dump: {commands}",
+        hint="restore it as a new project (add --image with the image of that time, if haop.toml names one), "
+        f"and take what you need from there with pg_dump: {commands}",
     )
 
 

@@ -21,6 +21,22 @@ def current(spec: ClusterSpec) -> Programs:
     return Programs(spec.postgres, spec.compose.image, spec.local.bindir)
 
 
+def former_images(project: Project) -> dict[int, str]:
+    """Return the image that `haop copy` needs for the backups of each major version, or IMAGE if that is unknown.
+
+    A cluster that names no image needs none.
+    """
+    spec = project.spec
+    if not (spec.deployment.in_containers and spec.deployment.manages_nodes):
+        return {}
+    images = {version: "IMAGE" for version in POSTGRES_VERSIONS if spec.compose.image and version != spec.postgres}
+    if upgrade := records.MAJOR_UPGRADE.read_if_intact(project):
+        former = upgrade.after if upgrade.has_returned else upgrade.before
+        if former.image or spec.compose.image:
+            images[former.postgres] = former.image or f"postgres:{former.postgres}"
+    return images
+
+
 def needs_folder(opened: Project, *, is_ending: bool) -> bool:
     """Return whether `haop upgrade` applies the desired configuration. `is_ending` means --back or --finish."""
     begun = records.read(opened)

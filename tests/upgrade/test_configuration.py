@@ -1,12 +1,21 @@
 """The edits of haop.toml, and the choice of the new image."""
 
+from dataclasses import replace
+from datetime import UTC, datetime
+
 import pytest
 
+from haop.backup.repository import Lineage, parse
+from haop.cli.output import backup as output
 from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import ClusterSpec
-from haop.upgrade.configuration import config_with_programs, target_programs
-from haop.upgrade.records import Programs
+from haop.project import Project
+from haop.upgrade import records
+from haop.upgrade.configuration import config_with_programs, former_images, target_programs
+from haop.upgrade.records import Phase, Programs, UpgradeRecord
+from tests.observed import haop_toml
+from tests.unit import test_backups
 
 pytestmark = pytest.mark.quick
 TEXT = """[cluster]
@@ -65,3 +74,24 @@ def test_official_image_keeps_its_variant(old, new):
 def test_unknown_image_or_version_is_refused(image, version, message):
     with pytest.raises(Refused, match=message):
         target_programs(spec(image), version, None, None)
+
+
+@pytest.mark.parametrize(
+    ("present", "before", "option"),
+    [
+        (None, None, ""),
+        (None, Programs(15), ""),
+        ("postgis/postgis:17-3.5", None, " --image IMAGE"),  # after --finish
+        ("postgis/postgis:17-3.5", Programs(15, "postgis/postgis:15-3.4"), " --image postgis/postgis:15-3.4"),
+        ("postgres:17-alpine", Programs(15), " --image postgres:15"),
+    ],
+)
+def test_printed_copy_of_former_backups_has_the_image_that_it_needs(tmp_path, present, before, option):
+    project = Project(tmp_path, haop_toml(runtime="compose", postgres=17, compose=ComposeSpec(image=present)))
+    if before:
+        sides = {"before": before, "after": Programs(17, present)}
+        record = UpgradeRecord(phase=Phase.DONE, primary="db1", by_dump=False, update_extensions=False, **sides)
+        records.write(project, record, Phase.DONE)
+    repository = replace(parse(test_backups.listing()), postgres=15, ended=datetime(2026, 1, 1, tzinfo=UTC))
+    listed = output.offsite([Lineage(name="old", repository=repository)], former_images(project))
+    assert listed.text[-1] == f"to restore it: haop copy ../postgres15 --offsite --line old --postgres 15{option}"

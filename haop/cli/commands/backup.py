@@ -88,16 +88,18 @@ def list_backups(
     from haop.cli.output import backup as results
     from haop.file_backup import commands as files
     from haop.system.clock import SYSTEM_CLOCK
+    from haop.upgrade import configuration
 
     store_time = parse_store_time(store_as_of)
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     for finding in commands.retention_findings(cluster.project.spec):
         Terminal().warn(finding.message, finding.hint)
+    images = configuration.former_images(cluster.project)
     if offsite or store_time:
-        listed = results.offsite(commands.offsite_contents(cluster, store_time))
+        listed = results.offsite(commands.offsite_contents(cluster, store_time), images)
     else:
         repository = commands.restorable_periods(cluster)
-        listed = results.backups(repository, commands.previous_version_backups(cluster, repository))
+        listed = results.backups(repository, commands.previous_version_backups(cluster, repository), images)
     show(results.with_files(listed, None if store_time else files.status(cluster), SYSTEM_CLOCK.now()), as_json)
 
 

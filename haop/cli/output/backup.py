@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
+from typing import TypeAlias
 
 from rich.table import Table
 
@@ -11,19 +12,22 @@ from haop.cli.output import Part, Result, styled
 from haop.file_backup.records import Status
 from haop.model.text import elapsed, size
 
+Images: TypeAlias = Mapping[int, str]  # that `haop copy` needs for the backups of earlier major versions
+_NO_IMAGES: Images = {}
 
-def backups(repository: Repository, previous: Sequence[Lineage]) -> Result:
+
+def backups(repository: Repository, previous: Sequence[Lineage], images: Images = _NO_IMAGES) -> Result:
     """Return the text and JSON that list a repository's backups, followed by those of previous versions."""
     text = [*_table(repository), *_remarks(repository)]
     for lineage in previous:
-        text += ["", *_lineage_text(lineage, offsite=False)]
+        text += ["", *_lineage_text(lineage, images, offsite=False)]
     earlier = [{"line": each.name, **_document(each.repository)} for each in previous]
     return Result(text, {"schema": "haop.backups/1", **_document(repository), "former": earlier})
 
 
-def offsite(lineages: Sequence[Lineage]) -> Result:
+def offsite(lineages: Sequence[Lineage], images: Images = _NO_IMAGES) -> Result:
     """Return the text and JSON that list the backups of each lineage in the offsite store."""
-    text = [part for lineage in lineages for part in _lineage_text(lineage, offsite=True)]
+    text = [part for lineage in lineages for part in _lineage_text(lineage, images, offsite=True)]
     documents = [
         {
             "line": each.name,
@@ -52,14 +56,15 @@ def with_files(result: Result, status: Status | None, now: datetime) -> Result:
     return Result([*result.text, line, *notes], {**result.document, "files": facts})
 
 
-def _lineage_text(lineage: Lineage, *, offsite: bool) -> Iterator[Part]:
+def _lineage_text(lineage: Lineage, images: Images, *, offsite: bool) -> Iterator[Part]:
     yield styled(f"lineage {lineage}", "bold")
     yield from _table(lineage.repository)
     if not lineage.repository.backups:
         why = "; see why: haop logs --node offsite" if offsite else ""
         yield f"it has no complete backup, so nothing can be restored{why}"
     elif lineage.repository.ended:
-        yield f"to restore it: {copy_command(lineage, offsite=offsite)}"
+        image = images.get(lineage.repository.postgres or 0)
+        yield f"to restore it: {copy_command(lineage, offsite=offsite, image=image)}"
 
 
 def _document(repository: Repository) -> dict[str, object]:
