@@ -10,7 +10,7 @@ import json
 import tarfile
 from base64 import b64decode
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus
@@ -24,6 +24,7 @@ from docker.errors import create_api_error_from_http_exception
 from requests import Response
 from urllib3.exceptions import HTTPError, ReadTimeoutError
 
+from haop.docker import mounts
 from haop.docker.engine import run_inside, translate_errors
 from haop.docker.host_volume import DirectAccessError, HostVolume
 from haop.errors import HaopError
@@ -71,12 +72,13 @@ class Finder(Protocol):
 class VolumeCache:
     inspected: dict[str, dict[str, Any]] = field(default_factory=dict)  # by container ID: mounts never change
     verified: set[HostVolume] = field(default_factory=set)
+    unmountable: dict[str, dict[str, Any]] = field(default_factory=dict)  # likewise; Docker cannot open their files
 
 
 class ContainerFiles:
     def __init__(self, containers: Finder, cache: VolumeCache) -> None:
         self._containers = containers
-        self._inspected, self._verified = cache.inspected, cache.verified
+        self._inspected, self._verified, self._unmountable = cache.inspected, cache.verified, cache.unmountable
 
     def read(self, service: str, path: PurePosixPath) -> bytes | None:
         """Return a file of a running or stopped container, including its volumes; None if it does not exist."""
@@ -208,7 +210,8 @@ class ContainerFiles:
             return
         self.require_no_link(service, path, *([spare_file] if spare_file else []))
         files = {spare_file: "", path: text} if spare_file else {path: text}
-        self._containers.client.put_archive(self._containers.id(service), str(path.parent), packed(files))
+        with self._reaching(service, path) as container:  # the search for links has shown whether Docker can mount
+            self._containers.client.put_archive(container, str(path.parent), packed(files))
 
     def require_no_link(self, service: str, *paths: PurePosixPath) -> None:
         """Refuse symbolic links in a volume: Docker would follow them as the container's root.
@@ -217,9 +220,9 @@ class ContainerFiles:
             HaopError: one of the paths has a symbolic link.
         """
         found = self._containers.inspect(service)
-        mounts = [PurePosixPath(each["Destination"]) for each in found["Mounts"]] if found else []
+        targets = [PurePosixPath(each["Destination"]) for each in found["Mounts"]] if found else []
         for part in {*paths, *chain.from_iterable(path.parents for path in paths)}:
-            if any(mount in part.parents for mount in mounts) and self.link(service, part):
+            if any(target in part.parents for target in targets) and self.link(service, part):
                 hint = "haop does not write through links; check who created it, and remove it"
                 raise HaopError(f"{part} in {service} is a symbolic link", hint=hint)
 
@@ -251,8 +254,8 @@ class ContainerFiles:
 
     def _stat(self, service: str, path: PurePosixPath) -> dict[str, Any] | None:
         """Return Docker's metadata of a file or folder in the container; None if it does not exist."""
-        with translate_errors(f"read {path} in {service}"):
-            client, container = self._containers.client, self._containers.id(service)
+        with translate_errors(f"read {path} in {service}"), self._reaching(service, path) as container:
+            client = self._containers.client
             url = f"{client.base_url}/v{client.api_version}/containers/{container}/archive"
             answer = client.head(url, params={"path": str(path)}, timeout=client.timeout)
             if answer.status_code == HTTPStatus.NOT_FOUND:
@@ -302,8 +305,9 @@ class ContainerFiles:
                 return
         with translate_errors(f"copy files from {service} to {to}"):
             self.require_no_link(to, folder)
-            put = partial(self._containers.client.put_archive, self._containers.id(to), str(folder.parent))
-            _until_whole(lambda: put(self._packed(service, paths, folder.name)))
+            with self._reaching(to, folder) as container:
+                put = partial(self._containers.client.put_archive, container, str(folder.parent))
+                _until_whole(lambda: put(self._packed(service, paths, folder.name)))
 
     def _packed(self, service: str, paths: Sequence[PurePosixPath], folder: str) -> Generator[bytes, None, None]:
         """Yield a tar stream of a folder with these files, created while they are read. The folder gets their owner."""
@@ -316,17 +320,11 @@ class ContainerFiles:
     @contextmanager
     def _archive(self, service: str, path: PurePosixPath) -> Iterator[_Archive | None]:
         """Yield a path of a container as Docker's tar stream; None if the path does not exist."""
-        client = self._containers.client
-        url = f"{client.base_url}/v{client.api_version}/containers/{self._containers.id(service)}/archive"
-        with translate_errors(f"read {path} in {service}"):
-            # Compression would cost more time than it saves: both ends are on this machine.
-            answer = client.get(
-                url,
-                params={"path": str(path)},
-                headers={"Accept-Encoding": "identity"},
-                stream=True,
-                timeout=client.timeout,
-            )
+        with translate_errors(f"read {path} in {service}"), ExitStack() as opened:
+            answer = self._request_archive(opened.enter_context(self._reaching(service, path)), path)
+            if answer.status_code == HTTPStatus.INTERNAL_SERVER_ERROR and self._avoid_other_mounts(service, path):
+                answer.close()
+                answer = self._request_archive(opened.enter_context(self._reaching(service, path)), path)
             with closing(answer):
                 if answer.status_code == HTTPStatus.NOT_FOUND:
                     self._containers.require(service)
@@ -344,6 +342,39 @@ class ContainerFiles:
                 except HTTPError as error:
                     hint = "check Docker: docker info"
                     raise HaopError(f"cannot read {path} in {service}: {error}", hint=hint) from error
+
+    def _request_archive(self, container: str, path: PurePosixPath) -> Response:
+        client = self._containers.client
+        # Compression would cost more time than it saves: both ends are on this machine.
+        return client.get(
+            f"{client.base_url}/v{client.api_version}/containers/{container}/archive",
+            params={"path": str(path)},
+            headers={"Accept-Encoding": "identity"},
+            stream=True,
+            timeout=client.timeout,
+        )
+
+    def _avoid_other_mounts(self, service: str, path: PurePosixPath) -> bool:
+        """Make `_reaching` leave out a container's other mounts. Return False if none of them can be at fault."""
+        found = self._containers.inspect(service)
+        own = mounts.holding(found, path) if found else None
+        if not (found and own and mounts.binds(found).keys() - {own["Destination"]}):
+            return False
+        self._unmountable[found["Id"]] = found
+        return True
+
+    @contextmanager
+    def _reaching(self, service: str, path: PurePosixPath) -> Iterator[str]:
+        """Yield the ID of a container through which Docker gets to a path of the service.
+
+        For each access Docker mounts all that the container has, also while it runs, and gives up if one mount fails.
+        """
+        container = self._containers.id(service)
+        if (found := self._unmountable.get(container)) and (mount := mounts.holding(found, path)):
+            with mounts.alone(self._containers.client, found["Image"], mount) as stand_in:
+                yield stand_in
+        else:
+            yield container
 
 
 def _until_whole(attempt: Callable[[], T]) -> T:

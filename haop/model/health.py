@@ -56,6 +56,7 @@ def assess(spec: ClusterSpec, status: ClusterStatus) -> tuple[Finding, ...]:
         *_blocked(status),
         *(() if spec.follows else _primaries(spec, status)),
         *_missing_folder(status),
+        *_mounts_left_out(spec, status),
         *_mismatches(spec, status),
         *_durability(spec, status),
         *_tls(status),
@@ -158,6 +159,18 @@ def missing_files(services: Mapping[str, ServiceState]) -> tuple[str, str] | Non
 def _missing_folder(status: ClusterStatus) -> Iterator[Finding]:
     if problem := missing_files({node.name: node.service for node in status.nodes}):
         yield Finding(code="folder-lost", severity=Severity.ERROR, message=problem[0], hint=problem[1])
+
+
+def _mounts_left_out(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
+    """Yield a note with its advice in the message: a hint would change the exit code of `haop status --strict`."""
+    where, flag = ("your service", " --carry-edits") if spec.application.service else ("compose.volumes", "")
+    for node in status.nodes:
+        if left_out := node.service.mounts_left_out:
+            message = (
+                f"{node.name} runs without the mount {', '.join(left_out)}, whose source was deleted or replaced; "
+                f"restore the source, or remove the mount from {where}; then: haop up{flag} --yes"
+            )
+            yield Finding(code="mount-left-out", severity=Severity.INFO, node=node.name, message=message)
 
 
 def _mismatches(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:

@@ -13,11 +13,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from haop import features
-from haop.docker import images, libpq, placeholder_containers
+from haop.docker import images, libpq, mounts, placeholder_containers
 from haop.docker.containers import Containers
 from haop.docker.port_errors import PortInUse, PortNotPublished
 from haop.errors import HaopError
@@ -66,6 +66,7 @@ _HOST, _PORT = "127.0.0.1", 5432
 _SECRETS = "/run/haop/secrets"
 # A prune may remove the name that haop has given to a user's image. Temporary containers need it, and cannot pull it.
 _SECOND_NAMES = ("haop-adopted-", "haop-follower:", IMAGE_PREFIX)
+_OWN_MOUNTS = ("/etc/haop", "/run/secrets")  # in containers of earlier releases they are bind mounts
 _GRACE_SECONDS = 10  # Docker's default
 _EVENT_SECONDS = 1.0  # until Docker has reported a request
 _EMPTY_SECONDS = 10.0
@@ -377,6 +378,9 @@ class ComposeRuntime(Runtime):
         preflight.check_image(self._spec, self.stack.containers)
         preflight.check_settings(self.stack.containers, node_image(self._spec), settings)
 
+    def start_failure(self, settings: str, secrets: Mapping[PurePosixPath, str]) -> str | None:
+        return preflight.start_failure(self._spec, self.stack.containers, settings, secrets)
+
     def follow_tag(self) -> None:
         """Make later calls of `create` regard a container as outdated if the nodes' tag names another image."""
         self.stack.creator.follows_tag = True
@@ -455,10 +459,13 @@ class ComposeRuntime(Runtime):
                 problem=problem,
                 needs_rebuild=marker == fence_marker.STRANDED,  # Docker keeps restarting it
                 put_back=marker == fence_marker.PUT_BACK,
+                mounts_left_out=mounts.left_out(found["Config"]),
             )
         stopped = container_logs.stopped_state(state, image)
         if not is_node(self._spec, name):
             return stopped
+        for at, source in self._lost_mounts(found, state["Error"]).items():
+            stopped = replace(stopped, remark=f"Docker cannot mount {source} at {at}")
         return self._stopped_state(name, replace(stopped, intruder=intruder), marker)
 
     def _stopped_state(self, name: str, known: ServiceState, marker: str) -> ServiceState:
@@ -503,7 +510,7 @@ class ComposeRuntime(Runtime):
         ):
             self.stack.containers.set_restart(service.name, "unless-stopped")
         try:
-            self._start_despite_taken_port(service)
+            self._start_despite_lost_mounts(service)
         except PortNotPublished as error:
             error.hint = start_hint(error.problem, only_up())
             raise
@@ -511,6 +518,26 @@ class ComposeRuntime(Runtime):
             if self._spec.application.shares_machine and container_logs.NO_SOURCE.search(error.output):
                 error.hint = Hint("mount its disk; or if you have renamed your folder, run there: haop up", "up")
             raise
+
+    def _start_despite_lost_mounts(self, service: Service) -> None:
+        """Start a container. A node does without each mount of `compose.volumes` that Docker cannot make."""
+        while True:
+            try:
+                self._start_despite_taken_port(service)
+            except HaopError as error:
+                found = self.stack.containers.inspect(service.name) if is_node(self._spec, service.name) else None
+                if not (lost := found and self._lost_mounts(found, error.output)):
+                    raise
+                self.stack.creator.recreate(service.name, without=lost)
+            else:
+                return
+
+    def _lost_mounts(self, found: Mapping[str, Any], error: str) -> dict[str, str]:
+        """Return the sources of the owner's mounts that a node's failed start names, by their targets."""
+        named = mounts.named_in(error, mounts.binds(found))
+        return {
+            at: each for at, each in named.items() if at != self._spec.layout.mount and not at.startswith(_OWN_MOUNTS)
+        }
 
     def _start_despite_taken_port(self, service: Service) -> None:
         """Start a container. In an adopted cluster, a node gives way to whatever else needs its port."""

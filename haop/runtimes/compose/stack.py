@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from haop.docker import definitions, images, placeholder_containers
+from haop.docker import definitions, images, mounts, placeholder_containers
 from haop.docker.compose import Compose, check_version
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import image_layout
@@ -213,14 +213,17 @@ class ContainerCreator:
         else:
             raise HaopError(f"{name} has no container", hint=only_up("create it"))
 
-    def recreate(self, name: str) -> None:
-        """Replace a stopped node's container by an equal one, with the port that the node has now."""
+    def recreate(self, name: str, without: Mapping[str, str] | None = None) -> None:
+        """Replace a stopped node's container by an equal one, with the port that the node has now.
+
+        `without` has the sources of bind mounts to leave out, by their targets.
+        """
         if found := self._containers.inspect(name):
             self.require_data_in_volumes([name])
             self.store_definition(name)  # for `ensure`, if this process ends after the removal
             definition = definitions.from_inspection(self._containers, found)
             self._containers.remove(name)
-            self._create_from(name, definition)
+            self._create_from(name, mounts.without(definition, without) if without else definition)
 
     def start_placeholders(self) -> None:
         """Start the placeholder containers that protect the services' Docker resources from a prune.
