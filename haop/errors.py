@@ -6,6 +6,7 @@
     ├── CommandFailed        exit 1: an external program failed; with its last output
     ├── HostUnreachable      exit 1: a machine, or its Docker engine, does not answer
     ├── PrimaryChanged       exit 1: a failover has overtaken the command
+    ├── NodeEnded            exit 1: a node has exited instead of starting
     ├── DeadlineExceeded     exit 1: a timeout: what was awaited, and for how long
     ├── Degraded             exit 3: it works, but not as configured
     └── NoPrimary            exit 4: no primary, or two; a drill could not start
@@ -74,6 +75,14 @@ class PrimaryChanged(HaopError):
 
     def __init__(self, node: str) -> None:
         super().__init__(f"{node} has become the primary meanwhile", hint="see why: haop events; repeat the command")
+
+
+class NodeEnded(HaopError):
+    """A node has exited while a command waited for it. The guard may have started it again since."""
+
+    def __init__(self, node: str, message: str, *, hint: str) -> None:
+        super().__init__(message, hint=hint)
+        self.node = node
 
 
 class DeadlineExceeded(HaopError):

@@ -149,10 +149,11 @@ def lost_writes(cluster: Cluster, record: AdoptionRecord) -> str | None:
     return f"{since}; {row_counters.written_rows(cluster, '' if record.released else record.dump.counters)}"
 
 
-def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: str | None = None) -> None:
+def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: str | None = None) -> OldServer:
     """Undo the adoption: give the data volume back to the old container, and start that container.
 
     The standbys are deleted only after the old server answers. `set_folder_aside` completes the undo.
+    Returns the facts about that server.
 
     Raises:
         HaopError: a step failed; the same command resumes from there.
@@ -202,6 +203,7 @@ def execute(cluster: Cluster, record: AdoptionRecord, progress: Progress, lost: 
                 cluster.runtime.down(volumes=True, report=lambda _: None)
             if record.dump and not record.moved:
                 docker.remove_volume(spec.application.volumes["db1"])
+    return server
 
 
 def set_folder_aside(project: Project) -> Path:

@@ -4,14 +4,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from haop.cluster import Cluster
-from haop.drift.comparison import Definition, Drift, is_same_setting
+from haop.drift.comparison import Definition, Drift, definition_of, is_same_setting
 from haop.drift.reading import SETTING
 from haop.model.config.sections import OWN_PARAMETERS
 from haop.model.status import ClusterStatus
 from haop.postgres import replication
 from haop.postgres.connection import Unanswered, query
 
-_DEFINITIONS = "SELECT lower(name), coalesce(boot_val, ''), unit FROM pg_settings"
+_DEFINITIONS = "SELECT lower(name), coalesce(boot_val, ''), unit, vartype FROM pg_settings"
 
 
 def drifts(cluster: Cluster, status: ClusterStatus) -> list[Drift]:
@@ -45,7 +45,7 @@ def definitions(cluster: Cluster, status: ClusterStatus) -> Mapping[str, Definit
     """Return the default and the unit of each setting; none if no node answers."""
     for node in status.reachable:
         with suppress(Unanswered), cluster.connected(node.name) as connection:
-            return {name: Definition(default, unit) for name, default, unit in connection.execute(_DEFINITIONS)}
+            return {row[0]: definition_of(*row) for row in connection.execute(_DEFINITIONS)}
     return {}
 
 

@@ -2,7 +2,7 @@
 
 # ruff: noqa: PLC0415 - only an adopted service needs these modules, which import Docker's library
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -13,19 +13,18 @@ from haop.drift import alter_system, findings, reading
 from haop.drift.comparison import Drift
 from haop.drift.reading import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
 from haop.drift.records import BASELINE
+from haop.drift.rollback import Start
 from haop.errors import BadConfiguration, HaopError, Refused
 from haop.model.config.sections import SERVER_ENV
 from haop.model.status import ClusterStatus
 from haop.operations import desired_configuration, status
-from haop.project import CONFIG, ENV, Edit, audit, env_file, toml_text
+from haop.project import CONFIG, ENV, Edit, Project, audit, config_file, env_file, toml_text
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.drift.image import ServiceImage
     from haop.drift.service import Service
-
-Start = Callable[[Cluster], status.Assessment]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +35,14 @@ class _Edits:
     of_service: Sequence[Drift] = ()
     image: "ServiceImage | None" = None
     altered: Sequence[Drift] = ()  # by ALTER SYSTEM
+
+    @property
+    def values(self) -> dict[str, str | None]:
+        """The keys of a reading that the cluster's configuration gets; None removes a key."""
+        values: dict[str, str | None] = {}
+        if self.service:
+            values = {it.key: self.service.comparison.wanted(it.key) for it in self.of_service if it.is_supported}
+        return values | {each.key: each.value for each in self.altered}  # as over a file, ALTER SYSTEM takes precedence
 
     def lines(self, name: str | None) -> list[str]:
         return [
@@ -84,8 +91,14 @@ def _apply(cluster: Cluster, edits: _Edits, operator: Operator, start: Start) ->
         assessment = start(cluster)
         _remember(cluster, assessment, edits)
         return cluster, assessment
-    cluster = _with_configuration(cluster, edits)
-    assessment = start(cluster)
+    before, cluster = cluster, _with_configuration(cluster, edits)
+    _remember_attempt(cluster, edits)
+    try:
+        assessment = start(cluster)
+    except BaseException:
+        with tolerated(f"{CONFIG} may keep edits that have not reached the nodes", HaopError, OSError):
+            _remove_unapplied(before, cluster, edits)
+        raise
     audit.record(cluster.project, "carry edits", "; ".join(lines))
     if not edits.service:
         return cluster, assessment
@@ -186,22 +199,46 @@ def _with_image(cluster: Cluster, edits: _Edits, operator: Operator) -> tuple[Cl
 
 def _with_configuration(cluster: Cluster, edits: _Edits) -> Cluster:
     """Return the cluster with the edits in its `haop.toml` and `.env`. The files change when it is applied."""
-    values: dict[str, str | None] = {}
-    variables: Mapping[str, str] = {}
-    if edits.service:
-        comparison = edits.service.comparison
-        values = {each.key: comparison.wanted(each.key) for each in edits.of_service if each.is_supported}
-        variables = comparison.service.variables
-    values |= {each.key: each.value for each in edits.altered}  # as over a file, ALTER SYSTEM takes precedence
-    names = (SERVER_ENV + name_of(key) for key in values if kind_of(key) == VARIABLE)
+    variables = edits.service.comparison.service.variables if edits.service else {}
     try:
-        return cluster.edited(
-            Edit(CONFIG, partial(config_with, values=values)),
-            Edit(ENV, partial(env_file.with_values, changes={name: variables.get(name) for name in names})),
-        )
+        return cluster.edited(*_file_edits(edits.values, variables))
     except BadConfiguration as error:
         hint = "correct that edit, or take it back"
         raise Refused(f"the edits cannot be carried over: {error.__cause__ or error.message}", hint=hint) from error
+
+
+def _file_edits(values: Mapping[str, str | None], variables: Mapping[str, str]) -> tuple[Edit, Edit]:
+    """Return the edits that set these keys of a reading, which has only digests of the `variables` of `.env`."""
+    names = (SERVER_ENV + name_of(key) for key in values if kind_of(key) == VARIABLE)
+    return (
+        Edit(CONFIG, partial(config_with, values=values)),
+        Edit(ENV, partial(env_file.with_values, changes={name: variables.get(name) for name in names})),
+    )
+
+
+def _values_of(project: Project) -> dict[str, str]:
+    return reading.of_cluster(project.spec, project.secrets().values)
+
+
+def _remember_attempt(cluster: Cluster, edits: _Edits) -> None:
+    """Store the values that haop is about to write, so that after a kill they do not count as the owner's edits."""
+    if edits.service:
+        baseline, values = edits.service.baseline, _values_of(cluster.project)
+        keys = edits.values.keys() - {DEFAULT_NETWORK, *(each.key for each in edits.altered)}
+        written = {key: [*dict.fromkeys((*baseline.written.get(key, ()), values.get(key)))] for key in keys}
+        BASELINE.write(cluster.project, replace(baseline, written=baseline.written | written))
+
+
+def _remove_unapplied(before: Cluster, after: Cluster, edits: _Edits) -> None:
+    """Remove the values that haop has written into the project folder, and that the applied configuration lacks."""
+    applied = desired_configuration.applied_project(before.project.root)
+    folder = desired_configuration.read(applied).project
+    old, new, present, running = map(_values_of, (before.project, after.project, folder, applied))
+    keys = [key for key in edits.values if present.get(key) == new.get(key) not in {old.get(key), running.get(key)}]
+    if keys:
+        config_file.save_edits(
+            replace(folder, edits=_file_edits({key: old.get(key) for key in keys}, before.secrets.values))
+        )
 
 
 def config_with(text: str, values: Mapping[str, str | None]) -> str:

@@ -7,11 +7,14 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from haop.adoption import rules
+from haop.adoption.facts import OldServer
 from haop.drift.reading import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, Reading, kind_of, name_of
 from haop.drift.records import Baseline
+from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_duration, parse_size
 
 _BOOLEANS = {"true": "on", "yes": "on", "1": "on", "false": "off", "no": "off", "0": "off"}
+_TEXTS_IN_ANY_CASE = frozenset({"client_encoding", "datestyle", "log_connections", "timezone"})
 _HARMLESS = re.compile(r"[\w ,.+/-]{0,60}")  # a command or a connection string may have a password
 
 
@@ -20,6 +23,7 @@ class Definition(NamedTuple):
 
     default: str
     unit: str | None
+    is_text: bool = False  # each other spelling is another value
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,20 +70,29 @@ class Comparison:
     definitions: Mapping[str, Definition]  # of the settings; empty without a primary
 
     def edited(self, baseline: Baseline) -> list[str]:
-        """Return the keys that the nodes can get, and that were edited since the baseline."""
-        keys = {*baseline.service, *self.service.values} - {*self.service.unsupported}
+        """Return the keys that the nodes can get, and that were edited since the baseline.
+
+        An edit that was carried halfway counts, even if the service is as before again.
+        """
+        keys = {*baseline.service, *self.service.values, *baseline.written} - {*self.service.unsupported}
         return sorted(
             key
             for key in filter(self.service.covers, keys)
-            if not self.is_same(key, self.service.values.get(key), baseline.service.get(key))
+            if self._is_haops(key, baseline)
+            or not self.is_same(key, self.service.values.get(key), baseline.service.get(key))
         )
+
+    def _is_haops(self, key: str, baseline: Baseline) -> bool:
+        """Return whether the cluster's value of a key is from an attempt to carry an edit that was not completed."""
+        return any(self.is_same(key, self.cluster.get(key), each) for each in baseline.written.get(key, ()))
 
     def drifts(self, baseline: Baseline) -> Iterator[Drift]:
         """Yield the edits since the baseline that the cluster's configuration lacks."""
         for key in self.edited(baseline):
             if not self.agrees(key):
                 present = self.cluster.get(key)
-                is_conflict = key != DEFAULT_NETWORK and not self.is_same(key, present, baseline.cluster.get(key))
+                is_known = self.is_same(key, present, baseline.cluster.get(key)) or self._is_haops(key, baseline)
+                is_conflict = key != DEFAULT_NETWORK and not is_known
                 yield Drift(key=key, value=self.service.values.get(key), of_cluster=present, is_conflict=is_conflict)
         for key, digest in sorted(self.service.unsupported.items()):
             if digest != baseline.service.get(key):
@@ -127,7 +140,23 @@ class Comparison:
                 for stored, present in ((service, self.service.values), (cluster, self.cluster)):
                     stored.pop(key, None)
                     stored.update({key: present[key]} if key in present else {})
-        return Baseline(service, cluster)
+        settled = {key for key in baseline.written if self.service.covers(key) and self.agrees(key)}
+        return Baseline(service, cluster, written={k: v for k, v in baseline.written.items() if k not in settled})
+
+
+def settings_left_behind(spec: ClusterSpec, server: OldServer, definitions: Mapping[str, Definition]) -> list[str]:
+    """Return the cluster's settings that the single container lacks after an undo, without their secrets."""
+    present = rules.as_in_plain_container(rules.carried_settings(server, len(spec.nodes))[0], server.major)
+    return [
+        f"{name} = {value}" if _is_public(name, value) else name
+        for name, value in spec.parameters.items()
+        if not is_same_setting(value, present.get(name), definitions.get(name))
+    ]
+
+
+def definition_of(name: str, default: str, unit: str | None, kind: str) -> Definition:
+    """Return the definition of a setting, from its row of `pg_settings`; `kind` is the column `vartype`."""
+    return Definition(default, unit, is_text=kind == "string" and name not in _TEXTS_IN_ANY_CASE)
 
 
 def is_same_setting(first: str | None, second: str | None, definition: Definition | None) -> bool:
@@ -145,6 +174,8 @@ def is_same_setting(first: str | None, second: str | None, definition: Definitio
 
 
 def _meaning(value: str, definition: Definition) -> str | float:
+    if definition.is_text:
+        return value
     text, unit = value.strip().lower(), definition.unit
     if definition.default in {"on", "off"}:
         return _BOOLEANS.get(text, text)

@@ -1,6 +1,6 @@
-"""What haop stores to tell an edit of the adopted service from a difference that it has always had."""
+"""What haop stores to tell an edit of the adopted service from an old difference, and to take an edit back."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from haop.state.record import Deleted, Record
 
@@ -12,6 +12,8 @@ class Baseline:
     service: dict[str, str]
     cluster: dict[str, str]
     awaiting: tuple[str, ...] = ()  # the keys that were carried over without the restart that they may need
+    # The values that haop has begun to write into its own files, and that may not have reached the nodes.
+    written: dict[str, list[str | None]] = field(default_factory=dict)
 
 
 BASELINE = Record(
@@ -21,4 +23,22 @@ BASELINE = Record(
     deleted=Deleted.WITH_CONFIGURATION,
     secret=True,
     indented=True,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Fallback:
+    """The last configuration with which the nodes have run."""
+
+    config: str  # the text of `haop.toml`
+    variables: dict[str, str]  # the servers' keys of `.env`
+    digests: tuple[str, ...] = ()  # the record counts while the applied configuration has one of these
+
+
+FALLBACK = Record(
+    "fallback.json",
+    Fallback,
+    about="The last configuration that has worked, until all nodes have started with an edit of it.",
+    deleted=Deleted.WITH_CONFIGURATION,
+    secret=True,
 )

@@ -204,12 +204,12 @@ def _pairing_facts(opened: Project, written: Project) -> Iterator[_Fact]:
         yield _Fact(
             message,
             _REWRITE.format(CONFIG) + "; only haop follow --stop ends the pairing",
-            _reset_to_applied(opened, "follow"),
+            reset_to(opened.config, "follow"),
         )
     if not is_paired and not opened.spec.has_link and written.spec.has_link:
         message = f"{CONFIG} has [follow], but no other machine is paired with this one"
         yield _Fact(
-            message, "remove the table; haop follow on the other machine writes it", _reset_to_applied(opened, "follow")
+            message, "remove the table; haop follow on the other machine writes it", reset_to(opened.config, "follow")
         )
 
 
@@ -225,7 +225,7 @@ def _adopted_service_facts(opened: Project) -> Iterator[_Fact]:
         yield _Fact(
             f"the cluster keeps its adopted service {service}, which {CONFIG} does not name",
             f'write service = "{service}" under [endpoint] again; ' + _ONLY_UNDO,
-            _reset_to_applied(opened, *keys),
+            reset_to(opened.config, *keys),
         )
 
 
@@ -252,7 +252,7 @@ def _version_facts(opened: Project, written: Project) -> Iterator[_Fact]:
         yield _Fact(
             f"{CONFIG} names PostgreSQL {written.spec.postgres}, but the cluster keeps the {version} of its data",
             f"set postgres = {version} again, with its image or bindir; only haop upgrade --back undoes an upgrade",
-            _reset_to_applied(opened, "cluster.postgres", "compose.image", "local.bindir"),
+            reset_to(opened.config, "cluster.postgres", "compose.image", "local.bindir"),
         )
 
 
@@ -278,9 +278,9 @@ def _volume_exists(volume: str) -> bool:
         return True
 
 
-def _reset_to_applied(opened: Project, *names: str) -> Edit:
-    """Return the edit that gives these tables, or keys of tables, their applied values."""
-    applied = reading.parse(reading.normalise_text(opened.config))
+def reset_to(config: str, *names: str) -> Edit:
+    """Return the edit that gives these tables, or keys of tables, their values in the text `config`."""
+    applied = reading.parse(reading.normalise_text(config))
 
     def change(document: dict[str, Any]) -> None:
         for name in names:

@@ -9,12 +9,13 @@ from typing import TypeAlias
 from haop.cluster import Cluster, disks, orphans
 from haop.cluster.feature import Feature, features
 from haop.engines.base import Restorable, ignore_event
-from haop.errors import HaopError, PrimaryChanged, Refused
+from haop.errors import HaopError, NodeEnded, PrimaryChanged, Refused
 from haop.model.finding import Finding, Severity
 from haop.model.health import health, missing_files
 from haop.model.hint import Hint
 from haop.model.service import Service, ServiceState, State
 from haop.model.settings import Restarts
+from haop.model.status import NoAnswer, Unreachable
 from haop.operations import declared, placement, post_restore, render, sizing, status
 from haop.operations.apply import apply, record_applied
 from haop.operations.sidecar_restart import restart_sidecars
@@ -97,7 +98,7 @@ class _Up:
                 with claims.claim(self._cluster.project, new_nodes, cloning=True):
                     outdated = self._apply_configuration(services)
                     outcome = self._begin_audit(audit)
-                    outcome.detail = self._start_services(services, new_nodes)
+                    outcome.detail, outdated = self._start_services(services, new_nodes, outdated)
                 record_applied(self._cluster)
                 self._clean_up_interrupted_command()
                 self._prune(outcome)
@@ -173,10 +174,13 @@ class _Up:
         audit.enter_context(disks.explain_disk_full(self._cluster))
         return outcome
 
-    def _start_services(self, services: Mapping[str, Service], new_nodes: Sequence[str]) -> str:
-        """Start, clone or rejoin what is not running, and return a summary.
+    def _start_services(
+        self, services: Mapping[str, Service], new_nodes: Sequence[str], outdated: Sequence[str]
+    ) -> tuple[str, Sequence[str]]:
+        """Start, clone or rejoin what is not running. Return a summary, and the services that are still outdated.
 
         It tries once more after a failover, or if a node stopped: a killed command may have just signalled that node.
+        A container that Docker keeps restarting counts as running, so an outdated one is replaced only then.
         """
         cluster = self._cluster
         running = [node.name for node in cluster.project.spec.nodes if _has_state(cluster, node.name, State.RUNNING)]
@@ -191,13 +195,18 @@ class _Up:
             done = converge()
         except PrimaryChanged:
             pass
-        except HaopError:
-            if not any(_has_state(cluster, name, State.STOPPED) for name in running):
+        except HaopError as error:
+            if failing := [] if isinstance(error, Refused) else _failing_nodes(cluster, outdated, error):
+                with claims.claim(cluster.project, failing):
+                    for name in failing:
+                        cluster.runtime.stop(name)
+                    outdated = cluster.runtime.create(services, self._progress.step)
+            elif not any(_has_state(cluster, name, State.STOPPED) for name in running):
                 raise
         else:
             if not any(_has_state(cluster, name, State.STOPPED) for name in running):
-                return done
-        return converge()
+                return done, outdated
+        return converge(), outdated
 
     def _can_serve_before_clones(self, new_nodes: Sequence[str]) -> bool:
         """Return whether an application may be waiting for the primary, and its commits would wait for no standby."""
@@ -310,6 +319,21 @@ def _starting_services(cluster: Cluster, starting: Sequence[Feature]) -> dict[st
 def _has_state(cluster: Cluster, node: str, state: State) -> bool:
     found = cluster.runtime.state(node)
     return found.state is state and not found.needs_rebuild
+
+
+def _failing_nodes(cluster: Cluster, names: Sequence[str], error: HaopError) -> list[str]:
+    """Return the nodes among these services that have ended, or in which neither a server nor a rewind runs."""
+
+    def is_failing(node: Unreachable) -> bool:
+        if isinstance(error, NodeEnded) and error.node == node.name:  # Docker may have started it again
+            return True
+        data, has_no_server = cluster.runtime.data, node.kind in {NoAnswer.REFUSED, NoAnswer.LOST}
+        if node.service.state is State.RUNNING:
+            return has_no_server and not (data and data.rejoining(node.name))
+        return node.service.state is State.STOPPED
+
+    nodes = cluster.engine.observe().nodes if names else ()
+    return [node.name for node in nodes if node.name in names and isinstance(node, Unreachable) and is_failing(node)]
 
 
 def _complete_restore(cluster: Cluster) -> None:

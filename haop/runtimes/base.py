@@ -227,6 +227,10 @@ class Runtime(Protocol):
         """
         return
 
+    def start_failure(self, settings: str, secrets: Mapping[PurePosixPath, str]) -> str | None:
+        """Start a server like a node, but on throwaway data. Return why it fails; None also without its image."""
+        return None
+
     def share_configuration(self) -> None:
         """Let the commands of other operators see the applied configuration. Raises `ConnectionFailed`."""
         return

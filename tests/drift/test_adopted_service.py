@@ -1,6 +1,7 @@
 """An owner goes on editing the adopted service, and using ALTER SYSTEM. All tests share one stack."""
 
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from tests.compose.application import Stack
 from tests.compose.stacks import docker
 from tests.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.conftest import require_compose
+from tests.failure_points import interrupt
 from tests.monitoring.receiver import Receiver
 
 NOTES = {"service-edited", "image-changed", "settings-altered", "service-off-network"}
@@ -168,6 +170,38 @@ def test_invalid_edit_is_refused_and_changes_nothing(shop):
     assert (shop.toml.read_text(), shop.notes()) == (before, {})
 
 
+def test_wrong_edit_leaves_haop_toml_and_its_correction_is_carried(shop):
+    stack, before = shop.stack, shop.toml.read_text()
+    stack.edit("-c config_file", "-c shared_preload_libraries=auto_explian -c config_file")
+    assert "edit of postgres.parameters.shared_preload_libraries" in shop.script("up --carry-edits --yes", code=2)
+    stack.edit("-c shared_preload_libraries=auto_explian ", "")
+
+    (stack.folder / "empty").touch()
+    stack.edit('volumes: ["./', 'volumes: ["./empty:/usr/bin/sed:ro", "./')  # only the node script needs it
+    assert "taken back the edit of compose.volumes" in shop.script("up --carry-edits --yes", code=1)
+    assert shop.toml.read_text() == before
+    fail_over(stack)
+
+    interrupt(
+        ("-C", stack.folder, "up", "--carry-edits", "--yes"), "before haop.engines.streaming.following._exit_message"
+    )
+    stack.edit("./empty:/usr/bin/sed:ro", "./import/rows:/usr/bin/sed-2:ro")
+    shop.script("up --carry-edits --yes")
+    assert (shop.notes(), stack.await_sql("SELECT pg_read_file('/usr/bin/sed-2')")) == ({}, "7")
+
+
+def test_nodes_start_after_the_service_has_lost_a_mounted_file(shop):
+    stack = shop.stack
+    stack.edit('"./import/rows:/usr/bin/sed-2:ro", ', "")
+    shop.deploy()
+    (stack.folder / "import/rows").unlink()
+    fail_over(stack)
+    assert "remove the mount from your service; then: haop up --carry-edits --yes" in shop.script("status")
+    shop.script("up --carry-edits --yes")
+    assert "without the mount" not in shop.script("status")
+    assert not [mounts for mounts in shop.of_nodes("{{.Mounts}}") if "sed" in mounts]
+
+
 def test_new_build_reaches_the_nodes_before_the_setting_that_needs_it(shop):
     stack = shop.stack
     (stack.folder / "image").mkdir()
@@ -228,3 +262,11 @@ def test_raised_limit_restarts_the_standby_and_survives_a_failover_once_carried(
     fail_over(stack)
     assert stack.await_sql("SHOW timezone; SHOW max_locks_per_transaction").split() == ["Europe/Madrid", "200"]
     assert not [title for title in shop.receiver.titles() if "solved" in title and "ALTER SYSTEM" in title]
+
+
+def test_undo_names_the_settings_that_the_single_container_lacks(shop):
+    shop.stack.sql("ALTER SYSTEM SET work_mem = '24MB'")  # the service's command has another value
+    shop.script("up --carry-edits --yes")
+    named = re.search(r"runs without these settings of haop.toml: (.*?) hint:", shop.script("adopt --undo --yes"))
+    expected = {"work_mem = 24MB", "max_locks_per_transaction = 200", "timezone = Europe/Madrid"}
+    assert ({*named[1].split(", ")}, shop.stack.await_sql("SHOW work_mem")) == (expected, "16MB")

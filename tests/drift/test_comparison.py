@@ -7,7 +7,7 @@ import pytest
 
 from haop.adoption.service_keys import KEYS, KeyHandling
 from haop.drift import carry, reading
-from haop.drift.comparison import Comparison, Definition
+from haop.drift.comparison import Comparison, Definition, definition_of, is_same_setting
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import NodeSpec
 from tests.observed import haop_toml
@@ -140,3 +140,33 @@ def test_mounted_files_are_read_with_their_includes(tmp_path):
     assert edits(before, **keys) == ["jit = off"]
     hba.write_text("host all all all reject\n")
     assert edits(before, **keys) == ["jit = off", "file /etc/postgresql/pg_hba.conf (the nodes cannot get it)"]
+
+
+@pytest.mark.parametrize(
+    ("row", "first", "second", "is_same"),
+    [
+        (("search_path", '"$user", public', None, "string"), '"App"', '"app"', False),
+        (("application_name", "", None, "string"), "007", "7", False),
+        (("timezone", "GMT", None, "string"), "UTC", "utc", True),
+        (("log_statement", "none", None, "enum"), "DDL", "ddl", True),
+        (("jit", "on", None, "bool"), "Yes", None, True),
+    ],
+)
+def test_only_texts_differ_by_their_spelling(row, first, second, is_same):
+    assert is_same_setting(first, second, definition_of(*row)) == is_same
+
+
+@pytest.mark.parametrize(
+    ("in_toml", "in_service", "expected"),
+    [
+        ("3kB", "3kB", []),
+        ("3kB", "16MB", ["work_mem = 16MB (haop.toml has 3kB)"]),
+        ("3kB", "8MB", ["work_mem = 8MB (haop.toml has 3kB)"]),  # the owner has taken the edit back
+        ("8MB", "16MB", ["work_mem = 16MB (haop.toml has 8MB)"]),  # haop was killed before it wrote the file
+        ("32MB", "16MB", ["work_mem = 16MB (haop.toml was edited too, and has 32MB)"]),
+    ],
+)
+def test_value_of_an_interrupted_carry_is_no_edit_of_the_owner(in_toml, in_service, expected):
+    baseline = replace(compared().first_baseline(trusted=frozenset()), written={"setting work_mem": ["3kB"]})
+    spec = replace(SPEC, parameters=SPEC.parameters | {"work_mem": in_toml})
+    assert [*map(str, compared(spec, command=["-c", f"work_mem={in_service}"]).drifts(baseline))] == expected

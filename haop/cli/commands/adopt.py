@@ -2,7 +2,8 @@
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from shlex import quote
@@ -16,7 +17,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
@@ -342,6 +343,7 @@ def _ask_to_stop_with_stack() -> bool:
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.adoption import request, undo
     from haop.cli.output import adopt as results
+    from haop.drift import alter_system, comparison
     from haop.operations import switchover
     from haop.protect import ladder
 
@@ -361,8 +363,14 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
     if not dry_run:
         losing = ", and lose these writes" if lost else ""
         terminal.confirm(f"Replace the cluster '{name}' by the single container {record.container}{losing}?")
+        definitions: Mapping[str, comparison.Definition] = {}
+        with suppress(HaopError):  # an interrupted undo may have removed the nodes
+            definitions = alter_system.definitions(cluster, cluster.engine.observe())
         with request.folder_in_hints(haop):
-            undo.execute(cluster, record, terminal, lost)
+            server = undo.execute(cluster, record, terminal, lost)
+        if settings := comparison.settings_left_behind(cluster.project.spec, server, definitions):
+            message = f"{record.container} runs without these settings of haop.toml: {', '.join(settings)}"
+            terminal.warn(message, "to keep a setting, write it into the container's command as -c NAME=VALUE")
         if record.was_protected:
             ladder.remove_additions(cluster, record)
         root = undo.set_folder_aside(cluster.project)

@@ -115,13 +115,15 @@ def up(
     heal.confirm_repair(cluster, terminal)
     show(results.before_up(cluster))
     if cluster.project.spec.follows:
+        from haop.drift import rollback
         from haop.follow import follower
 
         if from_backup or prune:
             raise Refused("a follower takes neither --from-backup nor --prune", hint=only_up())
         if carry_edits:
             terminal.warn("a follower carries no edits: it gets its configuration from the other machine")
-        show(status.result(cluster.project.spec, follower.up(cluster, terminal)), as_json)
+        start = partial(follower.up, progress=terminal)
+        show(status.result(cluster.project.spec, rollback.guarded(cluster, terminal, start, recover=start)), as_json)
         return
     if from_backup:
         from haop.backup.request import up_from_backup
@@ -150,12 +152,13 @@ def _start(
 ) -> tuple["Cluster", "Assessment"]:
     """Start a cluster that has its data, with the edits that the operator agrees to."""
     from haop.adoption.lone_volume import MayLackCommits
-    from haop.drift import carry
+    from haop.drift import carry, rollback
     from haop.operations import images
     from haop.operations.up import up as operation
 
     images.before_plan(cluster, terminal)
-    start = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
+    up = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
+    start = partial(rollback.guarded, operator=terminal, start=up)
     try:
         return carry.up_with_edits(cluster, terminal, start, is_agreed=carry_edits)
     except MayLackCommits as doubt:
@@ -189,13 +192,16 @@ def restart(
       haop restart --rolling --yes
     """
     from haop.cli.output.status import result
+    from haop.drift import rollback
     from haop.operations import images
     from haop.operations.restart_request import run
 
     cluster = open_cluster(ctx, changing="restart", reads=Reads.FOLDER)
     if rolling and not node:  # a restart in place keeps the containers
         images.before_plan(cluster, Terminal())
-    show(result(cluster.project.spec, run(cluster, node, Terminal(yes), rolling=rolling)), as_json)
+    terminal = Terminal(yes)
+    start = partial(run, node=node, operator=terminal, rolling=rolling)
+    show(result(cluster.project.spec, rollback.guarded(cluster, terminal, start, reaches_all=not node)), as_json)
 
 
 def down(

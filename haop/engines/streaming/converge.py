@@ -13,7 +13,7 @@ from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members
 from haop.engines.streaming.rejoin import rejoin
 from haop.engines.work import MAY_BE_STARTING
-from haop.errors import DeadlineExceeded, Degraded, HaopError, NoPrimary
+from haop.errors import DeadlineExceeded, Degraded, HaopError, NodeEnded, NoPrimary
 from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, blocked_ports_message, no_primary_error, refusal_hint
@@ -333,7 +333,7 @@ class _Converging:
         observed = self.members.observe()
         node = observed.node(name)
         if node.service.state in _EXITED:
-            raise HaopError(f"{name} ended: {self.members.exit_reason(name)}", hint=f"haop logs --node {name}")
+            raise NodeEnded(name, f"{name} ended: {self.members.exit_reason(name)}", hint=f"haop logs --node {name}")
         if isinstance(node, Unreachable) and node.refuses and node.code != FULL:
             if primary_setup.restore_access(self.members):
                 return False

@@ -3,7 +3,7 @@
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.streaming import recovery
 from haop.engines.streaming.members import Members
-from haop.errors import ConnectionFailed, HaopError
+from haop.errors import ConnectionFailed, NodeEnded
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import FULL, Reachable
@@ -80,7 +80,7 @@ def _run(members: Members, name: str, cloning: WorkProbe) -> None:
         node = members.observe().node(name)
         if node.service.state in {State.STOPPED, State.ABSENT}:
             if starts == _STARTS or is_rebuild or node.service.fenced or members.role_on_disk(name) is not Role.STANDBY:
-                raise HaopError(f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
+                raise NodeEnded(name, f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
             starts += 1
             members.runtime.stop(name)  # Docker waits longer before each restart
             members.runtime.start(members.services()[name])

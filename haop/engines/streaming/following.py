@@ -4,7 +4,7 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from haop.engines.streaming.members import Members
-from haop.errors import HaopError, NoPrimary, PrimaryChanged
+from haop.errors import HaopError, NodeEnded, NoPrimary, PrimaryChanged
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.server import Role
@@ -98,7 +98,7 @@ def _all_stream(members: Members, status: ClusterStatus, names: frozenset[str]) 
                 if service.needs_rebuild
                 else f"haop logs --node {name}"
             )
-            raise HaopError(_exit_message(members, name), hint=hint)
+            raise NodeEnded(name, _exit_message(members, name), hint=hint)
         _require_able_to_follow(members, status, name)
         if not status.streams(name):
             follow_primary(members, status, name)

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from haop.engines.streaming import candidates, following, hints
 from haop.engines.streaming.members import Members
-from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
+from haop.errors import DeadlineExceeded, HaopError, NodeEnded, NoPrimary, Refused
 from haop.model.hint import Hint
 from haop.model.promotion import AcceptedLoss
 from haop.model.server import Role
@@ -132,7 +132,7 @@ def reinstate(members: Members, name: str) -> None:
     def has_started() -> bool:
         node = members.observe().node(name)
         if node.service.state in {State.STOPPED, State.ABSENT}:
-            raise HaopError(f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
+            raise NodeEnded(name, f"{name} ended: {members.exit_reason(name)}", hint=f"haop logs --node {name}")
         return accepts_writes(node)
 
     runtime = members.runtime

@@ -8,7 +8,7 @@ from haop.engines.nodes import verify_replay
 from haop.engines.streaming.following import await_streaming
 from haop.engines.streaming.members import Members, stop_cleanly
 from haop.engines.streaming.switchover import Switchover
-from haop.errors import HaopError, PrimaryChanged, Refused
+from haop.errors import NodeEnded, PrimaryChanged, Refused
 from haop.model import external_files
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
@@ -186,7 +186,7 @@ def _accepts_writes(members: Members, name: str) -> bool:
     observed = members.observe()
     if (node := observed.node(name)).service.state is State.STOPPED:
         hint = Hint("fix the cause, for example a setting in haop.toml, then start it again: haop up", "up")
-        raise HaopError(f"the primary {name} ended: {members.exit_reason(name)}", hint=hint)
+        raise NodeEnded(name, f"the primary {name} ended: {members.exit_reason(name)}", hint=hint)
     return node in observed.primaries
 
 

@@ -15,6 +15,7 @@ from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, u
 from haop.model.hint import Hint
 from haop.postgres.log import rejected_settings
 from haop.project import CONFIG, Project
+from haop.runtimes import trial_start
 from haop.runtimes.base import Step
 from haop.runtimes.compose import spare_ports
 from haop.runtimes.local import processes
@@ -228,6 +229,17 @@ def check_settings(containers: "Containers", image: str, settings: str) -> None:
     argv = ["postgres", "-C", "wal_level", "-c", f"config_file={path}", "-D", "/"]
     if problem := containers.failure_output(image, argv, path, settings):
         raise rejected_settings(problem, str(path))
+
+
+def start_failure(
+    spec: ClusterSpec, containers: "Containers", settings: str, secrets: Mapping[PurePosixPath, str]
+) -> str | None:
+    """Return why a server does not start in a container like a node's; None also if the machine lacks the image."""
+    from haop.docker import trial_container  # noqa: PLC0415 - imports Docker's library, which is slow
+
+    script = trial_start.script(f"/usr/lib/postgresql/{spec.postgres}/bin" if spec.hosts else None, settings, secrets)
+    output = trial_container.failure_output(containers, spec, script, trial_start.SECONDS)
+    return None if output is None else trial_start.reason(output)
 
 
 def check_image(spec: ClusterSpec, containers: "Containers", built: str | None = None) -> None:

@@ -116,6 +116,16 @@ class HostsRuntime(Runtime):
         self.check_image()
         on_each(self._stacks, lambda each: preflight.check_settings(each.containers, node_image(self._spec), settings))
 
+    def start_failure(self, settings: str, secrets: Mapping[PurePosixPath, str]) -> str | None:
+        reasons: list[str] = []
+
+        def attempt(stack: HostStack) -> None:
+            if reason := preflight.start_failure(self._spec, stack.containers, settings, secrets):
+                reasons.append(f"on {stack.host.name}: {reason}")
+
+        on_each({name: stack for name, stack in self._stacks.items() if self._nodes_of(stack)}, attempt)
+        return min(reasons, default=None)
+
     def follow_tag(self) -> None:
         for stack in self._stacks.values():
             stack.follows_tag = True

@@ -21,7 +21,7 @@ from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
 from haop.postgres import binaries
 from haop.project import STACK, Project, applied, project_folder
-from haop.runtimes import fence_marker, work
+from haop.runtimes import fence_marker, trial_start, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step
 from haop.runtimes.local import logs, preflight, processes
 from haop.runtimes.local.data import LocalData, LocalFolders
@@ -256,6 +256,14 @@ class LocalRuntime(Runtime):
 
     def check_programs(self, settings: str, step: Step) -> None:
         preflight.check_settings(settings, self._installed)
+
+    def start_failure(self, settings: str, secrets: Mapping[PurePosixPath, str]) -> str | None:
+        script = trial_start.script(str(self._bindir), settings, secrets)
+        try:
+            run(("sh",), run_as=self.run_as, cwd=Path("/"), timeout=trial_start.SECONDS, stdin=script)
+        except CommandFailed as error:
+            return trial_start.reason(error.reason)
+        return None
 
     def _program(self, service: Service) -> tuple[tuple[str, ...], Mapping[str, str]]:
         """Return the command line and environment of a service's script."""
