@@ -84,7 +84,7 @@ def test_eight_consecutive_seeds_edit_each_key_that_the_nodes_get():
 def test_every_action_is_drawn():
     drawn = {name for history in histories.named("1-100") for step in history.steps for name in step}
     assert sorted(drawn) == sorted(
-        name for table in (*actions.TABLES, actions.EDITS, actions.LAST_EDITS) for name in table
+        name for table in (*actions.TABLES, actions.EDITS, actions.LAST_EDITS, actions.WRONG_EDITS) for name in table
     )
 
 

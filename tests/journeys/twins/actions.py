@@ -5,7 +5,7 @@ An action is a script for `Twin.run`, or a function of a twin. It must succeed o
 
 from functools import partial
 
-from tests.journeys.twins import administration, edits, moves, routines
+from tests.journeys.twins import administration, edits, moves, routines, wrong_edits
 from tests.journeys.twins.routines import UP
 from tests.journeys.twins.stack import COMPOSE_FILE
 
@@ -207,6 +207,13 @@ EDITS = {
     "publish-later": edits.publish_port_later,
     "mount-sockets": edits.mount_socket_folder,
 }
+# The edit is wrong, the primary dies, and the edit is corrected. They are drawn only for the adopted twin.
+WRONG_EDITS = {
+    "wrong-library": wrong_edits.misspell_library,
+    "wrong-memory": wrong_edits.ask_for_too_much_memory,
+    "wrong-for-the-data": wrong_edits.lower_limit_that_the_data_need,
+    "wrong-mount": wrong_edits.delete_mounted_file,
+}
 LAST_EDITS = {"private-network": edits.move_to_private_network}  # other actions need the published port
 
 # They are drawn only for the protected twin: the adopted one fails at many. They print the same on all twins.
@@ -264,7 +271,7 @@ LAST_ROUTINES = {**LAST_EDITS, "rename-service": edits.rename_service}
 
 TABLES = (QUERIES, COMMANDS, ROUTINES, STOPS, REMOVALS, PRUNES, IMAGES, BOOTS, VOLUME_PRUNES, CRASHES, STARTS, UPS)
 CONTAINER_ACTIONS = EDITS | CONTAINER_ROUTINES | CONTAINER_QUERIES | LAST_ROUTINES
-ACTIONS = {name: action for table in (*TABLES, CONTAINER_ACTIONS) for name, action in table.items()}
+ACTIONS = {name: action for table in (*TABLES, CONTAINER_ACTIONS, WRONG_EDITS) for name, action in table.items()}
 
 PROTECTED_LEFT_OUT = {
     "haop-down": "turns haop off, so no WAL can arrive",

@@ -18,7 +18,7 @@ _COUNT = "application:1 psql -U $role -d $database -XAtc 'SELECT count(*) FROM o
 
 
 def publish_port_later(twin: Twin) -> str:
-    with _edited_service(twin) as service:
+    with edited_service(twin) as service:
         del service["ports"]
     twin.write("without a port")
     twin.await_protection()
@@ -30,14 +30,14 @@ def change_port(twin: Twin) -> str:
 
 
 def _publish_on_loopback(twin: Twin, port: int) -> str:
-    with _edited_service(twin) as service:
+    with edited_service(twin) as service:
         service["ports"] = [f"127.0.0.1:{port}:5432"]
     return twin.run(f"{_FROM_HOST} {_COUNT} -h 127.0.0.1 -p {port}")
 
 
 def open_port_to_other_machines(twin: Twin) -> None:
     """Publish the port on every address of the twin's host, which only this machine can reach."""
-    with _edited_service(twin) as service:
+    with edited_service(twin) as service:
         service["ports"] = ["0.0.0.0:23433:5432"]
     address = f"postgresql://{twin.stack.role}@{twin.host.address}:23433/{twin.stack.database}?connect_timeout=30"
     with psycopg.connect(address, password=twin.password) as session:
@@ -45,21 +45,21 @@ def open_port_to_other_machines(twin: Twin) -> None:
 
 
 def mount_socket_folder(twin: Twin) -> str:
-    with _edited_service(twin) as service:
+    with edited_service(twin) as service:
         service["volumes"].append("~/sockets-${COMPOSE_PROJECT_NAME}:/var/run/postgresql")
     return twin.run(f"{_FROM_HOST} --volume ~/sockets-$project:/sockets {_COUNT} -h /sockets")
 
 
 def mount_folder_for_copy(twin: Twin) -> None:
     twin.run("mkdir -p import; echo imported > import/orders.csv")
-    with _edited_service(twin, named="mount /") as service:
+    with edited_service(twin, named="mount /") as service:
         service["volumes"].append("./import:/import:ro")
     twin.run('''admin "COPY orders (note) FROM '/import/orders.csv'"''')
 
 
 def mount_postgresql_conf(twin: Twin) -> None:
     (twin.folder / "postgresql.conf").write_text("listen_addresses = '*'\nmax_worker_processes = 12\n")
-    with _edited_service(twin, named="max_worker_processes = 12") as service:
+    with edited_service(twin, named="max_worker_processes = 12") as service:
         service["volumes"].append("./postgresql.conf:/etc/postgresql.conf:ro")
         service["command"] += " -c config_file=/etc/postgresql.conf"
     assert twin.run("sql 'SHOW max_worker_processes'") == "12"
@@ -67,7 +67,7 @@ def mount_postgresql_conf(twin: Twin) -> None:
 
 def add_option_to_command(twin: Twin) -> None:
     """Raise a setting that a recovery needs too, and that is in no file of a backup."""
-    with _edited_service(twin, named="max_connections = 150") as service:
+    with edited_service(twin, named="max_connections = 150") as service:
         service["command"] += " -c max_connections=150"
     own = OWN_CONNECTIONS if Difference.SERVICE_EDITED in twin.differences else 0
     assert twin.run("sql 'SHOW max_connections'") == str(150 + own)
@@ -75,26 +75,26 @@ def add_option_to_command(twin: Twin) -> None:
 
 def set_key(key: str, value: object, field: str, twin: Twin, *, named: str | None = None) -> str:
     """Set a key of the service, and return the field of `docker inspect` that it gives the server's container."""
-    with _edited_service(twin, named=named or key) as service:
+    with edited_service(twin, named=named or key) as service:
         service[key] = value
     return twin.run(f"docker inspect --format '{{{{json .HostConfig.{field}}}}}' {twin.server()}").replace("=", ":")
 
 
 def set_platform(twin: Twin) -> None:
     own = twin.run("docker version --format '{{.Server.Os}}/{{.Server.Arch}}'")
-    with _edited_service(twin, named="platform") as service:
+    with edited_service(twin, named="platform") as service:
         service["platform"] = own
 
 
 def add_variable(twin: Twin) -> str:
-    with _edited_service(twin, named="variable REGION") as service:
+    with edited_service(twin, named="variable REGION") as service:
         service["environment"]["REGION"] = "south $$east"
     return _variable(twin, "REGION")
 
 
 def add_env_file(twin: Twin) -> str:
     (twin.folder / "db.env").write_text("TIER=gold\n")
-    with _edited_service(twin, named="variable TIER") as service:
+    with edited_service(twin, named="variable TIER") as service:
         service["env_file"] = "db.env"
     return _variable(twin, "TIER")
 
@@ -106,7 +106,7 @@ def _variable(twin: Twin, name: str) -> str:
 
 
 def set_time_zone(twin: Twin) -> str:
-    with _edited_service(twin) as service:
+    with edited_service(twin) as service:
         service["environment"]["TZ"] = "America/Bogota"
     return twin.run("db date +%z; sql 'SHOW timezone'")
 
@@ -128,7 +128,7 @@ def build_image_with_extension(twin: Twin) -> None:
     (twin.folder / "image/extended").write_text(
         f'FROM {twin.stack.image}\nRUN cd "$(pg_config --pkglibdir)" && cp auto_explain.so added.so\n'
     )
-    with _edited_service(twin, "--build", named="shared_preload_libraries") as service:
+    with edited_service(twin, "--build", named="shared_preload_libraries") as service:
         service.pop("image", None)
         service["build"] = {"context": "./image", "dockerfile": "extended"}
         service["command"] += " -c shared_preload_libraries=added"
@@ -158,13 +158,13 @@ def rename_service(twin: Twin) -> None:
 
 
 @contextmanager
-def _edited_service(twin: Twin, option: str = "", *, named: str = "") -> Iterator[dict]:
-    with _edited_file(twin, option, named=named) as document:
+def edited_service(twin: Twin, option: str = "", *, named: str = "", is_deployed: bool = True) -> Iterator[dict]:
+    with _edited_file(twin, option, named=named, is_deployed=is_deployed) as document:
         yield document["services"]["db"]
 
 
 @contextmanager
-def _edited_file(twin: Twin, option: str = "", *, named: str = "") -> Iterator[dict]:
+def _edited_file(twin: Twin, option: str = "", *, named: str = "", is_deployed: bool = True) -> Iterator[dict]:
     """Yield the Compose file's content; then apply it, and commit it so that `git clean` keeps the mounted files.
 
     `named` are the words with which `haop status` names the edit, if it does not reach the nodes by itself.
@@ -174,6 +174,8 @@ def _edited_file(twin: Twin, option: str = "", *, named: str = "") -> Iterator[d
     document = yaml.safe_load(own)
     yield document
     file.write_text(yaml.safe_dump(document, sort_keys=False) + marker + override)
+    if not is_deployed:
+        return
     twin.run(f"git add --all . ':!{CLUSTER}'; git commit --allow-empty --message Edit; {UP} {option}")
     twin.eventually("sql 'SELECT 1'")
     if named:

@@ -24,7 +24,7 @@ class History:
 
 
 def drawn(seed: int) -> History:
-    """Return a history for the adopted twin: eight steps at random, and an eighth of all edits of the service."""
+    """Return a history for the adopted twin: eight steps at random, an eighth of all edits, and a wrong edit."""
     chance, chosen = random.Random(seed), stack.drawn(seed)
     steps = [
         *(_outage(chance, chosen) for _ in range(2)),
@@ -36,6 +36,7 @@ def drawn(seed: int) -> History:
         (chance.choice([*actions.CRASHES]),),
     ]
     chance.shuffle(steps)
+    steps.insert(chance.randint(0, len(steps)), ([*actions.WRONG_EDITS][seed % len(actions.WRONG_EDITS)],))
     return History(seed, chosen, _with_last_routines_last(steps))
 
 
