@@ -15,7 +15,6 @@ from haop.cluster import Cluster
 from haop.drift.records import FALLBACK, Fallback
 from haop.errors import HaopError, NodeEnded, Refused
 from haop.model.config.sections import SERVER_ENV
-from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Unreachable
 from haop.operations import desired_configuration, sizing, status, up
@@ -58,10 +57,11 @@ def guarded(
     if edit.keys:
         if _digest(project) != _digest(applied):
             edit.require_start(cluster)
-        FALLBACK.write(project, replace(fallback, digests=(_digest(applied), _digest(project))))
+        with tolerated("a later command cannot take this edit back", OSError):  # the edit may make room on a full disk
+            FALLBACK.write(project, replace(fallback, digests=(_digest(applied), _digest(project))))
     with edit.taken_back_on_error() if edit.keys else nullcontext():
         assessment = start(cluster)
-    if reaches_all and all(each.code != "restart-needed" for each in assessment.findings):
+    if reaches_all and FALLBACK.exists(project) and all(each.code != "restart-needed" for each in assessment.findings):
         FALLBACK.remove(project)
     return assessment
 
@@ -151,13 +151,13 @@ class _Edit:
             has_ended = isinstance(error, NodeEnded) or isinstance(error.__cause__, NodeEnded)
             if not (has_ended or _has_failed_node(applied)) or not self._take_back(applied, error):
                 raise
-            hint = Hint("correct that edit, then repeat the command", "up")
+            hint = "correct that edit, then repeat the command"
             # Without its cause, whose notes say that the database is down.
             raise HaopError(f"haop has taken back {self}, and the nodes run again: {error}", hint=hint) from None
 
     def _take_back(self, applied: Project, error: HaopError) -> bool:
         """Start the nodes with the previous configuration. If that fails too, add a note to the error."""
-        self.operator.warn(f"{error}; haop takes back {self}")
+        self.operator.warn(f"{error}; taking back {self}")
         try:
             self.recover(_with_fallback(applied, self.fallback))
         except HaopError as second:  # the edit is not the cause, and other nodes may need it

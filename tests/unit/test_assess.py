@@ -294,6 +294,12 @@ SITUATIONS = [
         "error folder-lost",
     ),
     row(
+        "a node runs without a mount",
+        cluster(primary("db1", service=ServiceState(State.RUNNING, mounts_left_out=("/a:/b",))), standby("db2")),
+        HEALTHY,
+        "info mount-left-out db1",
+    ),
+    row(
         "other files were put into the adopted volume",
         cluster(
             primary("db1"),
