@@ -223,8 +223,7 @@ def test_moved_mount_is_followed_and_an_emptied_one_is_a_finding_until_it_is_ack
 
 def test_doctor_warns_of_snapshots_that_other_users_can_read(stack):
     def warns():
-        found = stack.haop("doctor", "--json", code=None)
-        return any(each["code"] == "file-backup-readable" for each in found["findings"])
+        return "other users can read the application's files" in stack.haop("doctor", code=None)
 
     folders = {each: each.stat().st_mode for each in (stack.repository / "haop-files", stack.repository)}
     assert not warns()
