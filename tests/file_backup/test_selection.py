@@ -1,7 +1,10 @@
 """Which mounts a snapshot has after a deployment, and which ones count as emptied. No container runs."""
 
 import json
+from contextlib import chdir
 from dataclasses import asdict, replace
+from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -14,8 +17,10 @@ from haop.file_backup import deployed, emptied, mounts, selection
 from haop.file_backup.deployed import Container, Observed
 from haop.file_backup.emptied import Contents
 from haop.file_backup.layout import Layout
+from haop.file_backup.manifest import Manifest, Mount
+from haop.file_backup.protocol import Placement, Restore
 from haop.file_backup.records import SELECTION, STATUS
-from haop.file_backup.worker import inventory
+from haop.file_backup.worker import inventory, restore
 from tests.file_backup.application import write
 from tests.observed import haop_toml
 
@@ -177,3 +182,21 @@ def test_records_of_the_last_release_open_and_its_filled_mounts_stay_watched():
     assert (Layout.of(chosen), asdict(chosen.manifest)["data_path"]) == (None, ".")
     (lost,) = emptied.since(emptied.of_names(status.filled), [UPLOADS], ())
     assert (lost.loss, lost.at) == ("uploads had many files, and was emptied", emptied.UNKNOWN)
+
+
+def test_restore_puts_nothing_into_a_folder_that_has_become_pgdata(tmp_path):
+    def download(_command, _source, target, *_options, **_limits):
+        for name in ("pgdb/old.png", "media/invoice.pdf"):
+            write(Path(target.removeprefix("--target="), "state", name), "of the snapshot")
+
+    mount = Mount(name="state", source="state", location="state")
+    manifest = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(mount,))
+    placement = Placement(path=mount.path, folder=str(tmp_path), closed=("pgdb",))
+    choices = {"snapshot": "1", "following": None, "until": 0, "only_additions": False, "is_resumable": False}
+    write(tmp_path / "pgdb/PG_VERSION", "17")
+
+    with chdir(tmp_path), patch.object(restore, "WORK", tmp_path):
+        restore.run(Mock(run=download), Restore(manifest=manifest, placements=(placement,), user=0, group=0, **choices))
+
+    files = {str(each.relative_to(tmp_path)) for each in tmp_path.rglob("*") if each.is_file()}
+    assert files == {"pgdb/PG_VERSION", "media/invoice.pdf"}

@@ -312,7 +312,7 @@ def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them
     assert restored(stack, "uploads", "--to-time", time) == uploads(stack)
     assert (stack.orders(), described(uploads(stack))) == (before, files)
     stack.up()
-    assert "avatars had 1 file" in stack.haop("backup", code=3)
+    assert "avatars had 2 files" in stack.haop("backup", code=3)
     stack.haop("acknowledge")
 
 
