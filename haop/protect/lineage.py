@@ -13,6 +13,8 @@ from haop.model.lsn import Lsn
 from haop.postgres.observe import parse_timeline_history
 from haop.protect.records import Verdict
 
+OLDER_REASON = "it lacks the latest archived WAL, as an old copy of the volume does"  # the audit trail stores it
+
 
 @dataclass(frozen=True, slots=True)
 class WalEnd:
@@ -61,7 +63,7 @@ def judge(end: WalEnd, server: ServerWal, postgres: int, before: Verdict) -> tup
     if end.system and end.system != server.system:
         return Verdict.FOREIGN, "the database was initialised again, as after docker compose down --volumes"
     if end.segment and _lacks_wal(end, server, was_older=before is Verdict.OLDER):
-        return Verdict.OLDER, "it lacks the latest archived WAL, as an old copy of the volume does"
+        return Verdict.OLDER, OLDER_REASON
     return Verdict.OWN, ""
 
 

@@ -26,6 +26,7 @@ from haop.system.clock import SYSTEM_CLOCK
 _MAX_RETRY_SECONDS = 20.0
 _DOCKER_STOP_SECONDS = 10
 _SENDER_MILLISECONDS = 3000
+_END_OTHER_DATA = {"restore", "protect --accept-data"}  # actions of the audit trail
 
 
 class ProtectedServer:
@@ -86,7 +87,7 @@ class ProtectedServer:
                 result = replace(result, host=guess[0].host, port=guess[0].port)
             end, problem = self._wal_end() if has_archive else (WalEnd(), "the backup service does not run")
             server = self._ask(found, end)
-            verdict, why = lineage.judge(end, server, self._project.spec.postgres, stored.verdict)
+            verdict, why = lineage.judge(end, server, self._project.spec.postgres, self._last_verdict(stored))
             if problem and stored.has_other_data and stored.of.startswith(_start_of(found)):
                 return stored
             if verdict is not Verdict.OWN:
@@ -102,6 +103,17 @@ class ProtectedServer:
         except HaopError as error:
             return replace(result, why=error.message)
         return result
+
+    def _last_verdict(self, stored: Examination) -> Verdict:
+        """Return the last certain verdict. If its record is damaged, the audit trail tells of an old copy.
+
+        Once such a copy has removed the last archived segment, nothing else tells it from a gap in the archive.
+        """
+        if stored.verdict is Verdict.UNKNOWN and EXAMINATION.exists(self._project):
+            for event in self._project.newest_events():
+                if event.action == "other data" or (event.action in _END_OTHER_DATA and event.outcome == "done"):
+                    return Verdict.OLDER if event.detail == lineage.OLDER_REASON else Verdict.UNKNOWN
+        return stored.verdict
 
     @property
     def _is_local(self) -> bool:

@@ -2,14 +2,19 @@
 
 import tomllib
 from dataclasses import replace
+from unittest.mock import MagicMock
 
 import pytest
 
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
+from haop.model.service import Endpoint
+from haop.protect import client, server
 from haop.protect.lineage import ServerWal, WalEnd, judge, unproven_gap
-from haop.protect.records import Verdict
+from haop.protect.records import EXAMINATION, Verdict
+from haop.system.clock import SYSTEM_CLOCK
+from tests import support
 
 END = WalEnd.parse("77\n000000020000000000000003 50331648 8192\n 16 d1 00 2a\n 00 00\n")
 SERVER = ServerWal(
@@ -98,3 +103,38 @@ def test_key_that_could_not_work_is_refused(change, key):
     with pytest.raises(SpecError) as raised:
         ClusterSpec.from_toml(tomllib.loads(CONFIG) | change, sidecar_kinds())
     assert raised.value.key == key
+
+
+OLDER = ("other data", "found", judge(END, replace(SERVER, timeline=1), 17, Verdict.OWN)[1])
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
+        pytest.param([OLDER, ("up", "done", None)], Verdict.OLDER, id="an old copy"),
+        pytest.param([OLDER, ("restore", "failed", None)], Verdict.OLDER, id="a restore that failed"),
+        pytest.param([OLDER, ("restore", "done", None)], Verdict.OWN, id="a restore"),
+        pytest.param([OLDER, ("protect --accept-data", "done", None)], Verdict.OWN, id="accepted data"),
+        pytest.param([("other data", "found", "it runs PostgreSQL 18")], Verdict.OWN, id="another version"),
+        pytest.param([], Verdict.OWN, id="a gap"),
+    ],
+)
+def test_old_copy_that_has_removed_the_archived_wal_is_not_archived_after_its_record_was_damaged(
+    tmp_path, monkeypatch, events, verdict
+):
+    project = support.make_project(tmp_path / "shop").project
+    for action, outcome, detail in events:
+        project.record(action, outcome, at=SYSTEM_CLOCK.now(), detail=detail)
+    EXAMINATION.path(project).write_bytes(bytes(100))
+    docker, address = MagicMock(), Endpoint("127.0.0.1", 5432)
+    docker.inspect.return_value = {"Id": "1", "State": {"Status": "running", "StartedAt": "1"}, "Config": {}}
+    monkeypatch.setattr(server, "WithUsersContainer", lambda *_: docker)
+    monkeypatch.setattr(client, "addresses", lambda *_: [address.host])
+    monkeypatch.setattr(client, "routes", lambda *_, **__: (address, address))
+    monkeypatch.setattr(server.ProtectedServer, "_wal_end", lambda _: (END, ""))
+    monkeypatch.setattr(
+        server.ProtectedServer, "_ask", lambda *_: replace(SERVER, major=project.spec.postgres, content=None)
+    )
+
+    assert server.ProtectedServer(project, MagicMock()).examine().verdict is verdict
+    assert (address.host in docker.execute.call_args.args) is (verdict is Verdict.OWN)
