@@ -22,7 +22,29 @@ def changed_names(project: Project) -> list[str]:
 
     This reads the stored copies of the source's files.
     """
-    return _changes(project, *(peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES)))
+    return _changes(project, *_stored_files(project))
+
+
+def undecided_names(project: Project) -> list[str]:
+    """Return the keys that differ from the source's, if the base of the merge is damaged; passwords of roles apart.
+
+    Without the base, only the user knows which of them differ on purpose.
+    """
+    if not _is_base_damaged(project):
+        return []
+    own = {CONFIG: project.config, ENV: project.text(ENV)}
+    names = _changes(project, own, peer_files.read(project.records, PEER_FILES))
+    return [name for name in names if not peer_files.is_role_password(name)]
+
+
+def _is_base_damaged(project: Project) -> bool:
+    return BASE_FILES.exists(project) and BASE_FILES.read(project) is None
+
+
+def _stored_files(project: Project) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the base and the source's files. With a damaged base, only the roles' passwords count as changed."""
+    base, theirs = (peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
+    return base or (theirs if _is_base_damaged(project) else {}), theirs
 
 
 def advance_merge_base(project: Project) -> None:
@@ -31,7 +53,7 @@ def advance_merge_base(project: Project) -> None:
     Once both machines have a value, it no longer counts as this one's own change.
     """
     base, theirs = (peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
-    if theirs and base != theirs and not _changes(project, base, theirs):
+    if theirs and base != theirs and not (_changes(project, base, theirs) or undecided_names(project)):
         # A command may have stored newer files meanwhile.
         BASE_FILES.update(project, lambda present: theirs if (present or {}) == base else present)
 
@@ -80,12 +102,13 @@ class PendingChanges:
     def note_applied(self, project: Project) -> None:
         """Make the source's files the base of later merges, and remember the passwords that they replace."""
         peer_files.record_earlier_passwords(project.records, BASE_FILES, self.theirs)
-        peer_files.write(project.records, BASE_FILES, self.theirs)
+        if not undecided_names(project):
+            peer_files.write(project.records, BASE_FILES, self.theirs)
 
 
 def pending(project: Project) -> PendingChanges | None:
     """Return the unapplied changes in the stored copy of the source's `haop.toml` and `.env`, or None."""
-    base, theirs = (peer_files.read(project.records, name) for name in (BASE_FILES, PEER_FILES))
+    base, theirs = _stored_files(project)
     if not (names := _changes(project, base, theirs)):
         return None
     parts = dict.fromkeys(filter(None, map(_part, _changed_keys(project, base, theirs))))

@@ -122,6 +122,8 @@ class FollowFeature(Feature):
             )
         if paired.stage is Stage.FOLLOWER and (changes := config_merge.changed_names(project)):
             yield findings.outdated(paired, changes)
+        if paired.stage is Stage.FOLLOWER and (undecided := config_merge.undecided_names(project)):
+            yield findings.damaged_base(paired, pairing.BASE_FILES.path(project), undecided)
         if _syncs_files(cluster) and not paired.is_ended:
             from haop.follow.application import coverage
 

@@ -3,8 +3,10 @@
 The findings name no node, so that they block no switchover.
 """
 
+import shlex
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 
 from haop.file_sync import findings as file_sync_findings
 from haop.model.application_report import FileSyncStatus
@@ -58,6 +60,21 @@ def outdated(paired: Pairing, changes: Sequence[str]) -> Finding:
         severity=Severity.WARNING,
         message=f"{paired.peer} has changed settings or passwords: {', '.join(changes)}",
         hint=only_up("take them over"),
+    )
+
+
+def damaged_base(paired: Pairing, record: Path, names: Sequence[str]) -> Finding:
+    """Return the finding that the follower cannot tell the source's changes from its own."""
+    return Finding(
+        code="record-damaged",
+        severity=Severity.WARNING,
+        message=f"the record {record} is damaged, so this follower takes over no settings; these differ from "
+        f"{paired.peer}'s: {', '.join(names)}",
+        hint=Hint(
+            "copy those that should be the same into haop.toml or .env here; then: haop up; if others remain: "
+            f"rm {shlex.quote(str(record))}",
+            "up",
+        ),
     )
 
 
