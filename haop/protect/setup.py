@@ -34,7 +34,7 @@ class ServerFacts:
     settings: Mapping[str, Sequence[str]]  # value and source
     senders: Sequence[str]
     verifiers: Mapping[str, str]
-    has_rules: bool
+    has_rules: bool  # that admit haop's roles; one with hostssl does not while TLS is off
     demands_tls: bool  # of any client, by the user's own rules
     errors: Sequence[str]  # in pg_hba.conf
     edited: Sequence[str]  # the files whose changes a reload applies
@@ -108,7 +108,7 @@ def _obstacles(facts: ServerFacts, container: str) -> Iterator[tuple[str, str]]:
     if facts.errors:
         yield f"PostgreSQL cannot load {facts.errors[0]}", "correct that line"
     if not (facts.has_rules or facts.can_add_rules):
-        file, step = facts.value("hba_file"), "add these lines at the top of that file:"
+        file, step = facts.value("hba_file"), "add these lines at the top of that file, and reload it:"
         if not facts.keeps_rules:
             step = f"copy it: docker cp -L {container}:{file} .; mount the copy at that path, with these lines on top:"
         yield f"{file} is read-only", "\n  ".join((step, *facts.rules))

@@ -155,6 +155,9 @@ def test_server_that_demands_tls_demands_it_of_haop_too(tmp_path, monkeypatch):
         assert shop.problems(0) == []
 
         shop.sql("ALTER SYSTEM SET ssl = off", "SELECT pg_reload_conf()")
+        shop.docker(*inside, "chmod", "400", "pg_hba.conf")
+        assert "host  all,replication +haop_roles samenet" in shop.haop("up", code=2)
+        shop.docker(*inside, "chmod", "600", "pg_hba.conf")
         shop.haop("up")
         shop.write()
         shop.await_archive()

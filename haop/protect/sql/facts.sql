@@ -7,7 +7,8 @@ SELECT json_build_object(
     'senders', ARRAY(SELECT application_name FROM pg_stat_replication),
     'verifiers', (SELECT coalesce(json_object_agg(rolname, rolpassword), '{}') FROM pg_authid
         WHERE rolcanlogin AND rolpassword IS NOT NULL),
-    'has_rules', EXISTS (SELECT FROM pg_hba_file_rules WHERE '+haop_roles' = ANY(user_name) AND 'replication' = ANY(database)),
+    'has_rules', EXISTS (SELECT FROM pg_hba_file_rules WHERE '+haop_roles' = ANY(user_name) AND 'replication' = ANY(database)
+        AND type <> 'local' AND auth_method <> 'reject' AND (type <> 'hostssl' OR current_setting('ssl')::bool)),
     'demands_tls', current_setting('ssl')::bool AND EXISTS (SELECT FROM pg_hba_file_rules WHERE '+haop_roles' <> ALL(user_name)
         AND type = CASE auth_method WHEN 'reject' THEN 'hostnossl' ELSE 'hostssl' END),
     -- A line with a type and an error does load, such as one with hostssl while TLS is off.
