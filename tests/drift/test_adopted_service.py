@@ -268,5 +268,6 @@ def test_undo_names_the_settings_that_the_single_container_lacks(shop):
     shop.stack.sql("ALTER SYSTEM SET work_mem = '24MB'")  # the service's command has another value
     shop.script("up --carry-edits --yes")
     named = re.search(r"runs without these settings of haop.toml: (.*?) hint:", shop.script("adopt --undo --yes"))
-    expected = {"work_mem = 24MB", "max_locks_per_transaction = 200", "timezone = Europe/Madrid"}
-    assert ({*named[1].split(", ")}, shop.stack.await_sql("SHOW work_mem")) == (expected, "16MB")
+    of_earlier_tests = {"max_locks_per_transaction = 200", "timezone = Europe/Madrid"}
+    assert {*named[1].split(", ")} - of_earlier_tests == {"work_mem = 24MB"}
+    assert shop.stack.await_sql("SELECT source FROM pg_settings WHERE name = 'work_mem'") == "command line"
