@@ -76,13 +76,15 @@ upload_plain() {  # an archive of an earlier attempt may be incomplete
     outdate_listing backups
     # rclone cannot choose the size of the parts for a pipe. A tenth of their number is left for the archive's overhead.
     part_mib=$(awk -v kib="$kib" -v parts="${RCLONE_S3_MAX_UPLOAD_PARTS:-10000}" 'BEGIN { print int(kib / 1024 / (parts * 0.9)) + 32 }')
+    target=${here}backups/$object
     # Only an upload in parts has the checksum that object lock requires, if its source is a pipe.
     { tar -C "$repository/backups" -cz "$id" && touch "$state/whole"; } |
-        rclone rcat --s3-no-head-object --s3-upload-cutoff 0 --s3-chunk-size "${part_mib}M" "${here}backups/$object" || has_arrived || return 1
+        rclone rcat --s3-no-head-object --s3-upload-cutoff 0 --s3-chunk-size "${part_mib}M" "$target${HAOP_SFTP:+.part}" || has_arrived || return 1
     if [ ! -f "$state/whole" ]; then
         echo "ERROR : backup $id cannot be read" >&2
         return 1
     fi
+    if [ "${HAOP_SFTP:-}" ]; then rclone moveto --ignore-times "$target.part" "$target" </dev/null; fi
 }
 
 # After an upload from a pipe, rclone 1.60 asks for the object's version, which Cloudflare R2 refuses. S3 lists only whole objects.

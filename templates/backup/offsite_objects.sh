@@ -51,9 +51,20 @@ withdraw() {  # a folder; reads the names of stored files
     while read -r withdrawn; do store_file "$state/empty" "$1" "$withdrawn" || return 1; done
 }
 
-# Uploads the files of a folder that the store lacks, or that a killed upload by SFTP has left incomplete.
-upload_folder() {  # a folder, its path in the store, options
+# Uploads the files of a folder that the store lacks, or has with another size.
+upload_folder() {  # a folder, its path in the store, options that filter
+    if [ "${HAOP_SFTP:-}" ]; then upload_each "$@"; return; fi
     # A repeated request may write an object twice. But without retries of its parts, a large file might never arrive.
     if [ "$(find "$1" -type f -size +204800k | head -n 1)" ]; then attempts=3; else attempts=1; fi
     rclone copy "$@" --size-only --use-server-modtime --s3-no-head --s3-no-head-object --transfers 1 --low-level-retries "$attempts" </dev/null
 }
+
+# By SFTP, a killed `rclone copy` would leave a part of a file under its final name, and a restore would fail on that part.
+upload_each() (  # as upload_folder
+    source=$1 target=$2
+    shift 2
+    set -- --recursive --files-only --format sp --separator ' ' "$@"
+    list_store "$@" "$target" >"$state/folder.stored" && rclone lsf "$@" "$source" >"$state/folder.here" </dev/null || return 1
+    awk 'FILENAME == ARGV[1] { stored[$0] = 1; next } !($0 in stored)' "$state/folder.stored" "$state/folder.here" |
+        while read -r _ name; do upload "$source/$name" "$target/$name" || exit 1; done
+)

@@ -45,7 +45,7 @@ SFTP
     export RCLONE_CONFIG_STORE_KNOWN_HOSTS_FILE="$state/known_hosts" RCLONE_CONFIG_STORE_HOST_KEY_ALGORITHMS
     # A storage box has no shell, and allows few connections.
     export RCLONE_CONFIG_STORE_SHELL_TYPE=none RCLONE_CONFIG_STORE_DISABLE_HASHCHECK=true RCLONE_CHECKERS=2 RCLONE_TRANSFERS=2
-    export RCLONE_INPLACE=true  # the next attempt replaces what a killed upload has left; a temporary name would stay forever
+    export RCLONE_INPLACE=true  # each upload goes to NAME.part, which the next attempt replaces; rclone's own names would stay forever
     if grep -q '^-----BEGIN' "$HAOP_SECRETS/key"; then
         export RCLONE_CONFIG_STORE_KEY_FILE="$HAOP_SECRETS/key"
     else

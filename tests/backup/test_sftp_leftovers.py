@@ -76,18 +76,44 @@ def test_store_with_leftovers_of_rclone_is_read_also_without_haop(machine, folde
     assert (line.name, [each.id for each in line.repository.backups]) == ("original", [FIRST, SECOND])
 
 
-def test_killed_upload_is_completed_and_leaves_nothing(machine, folder):
-    machine.start()
+def kill_upload(machine, folder, step):
     before = objects(folder)
-    machine.put(f"wal/{segment(2)}", wal(SIZE - 100))
-    machine.run("{ (export RCLONE_BWLIMIT=50k; copy_wal) & echo $! >uploader; }")
+    machine.run(f"{{ (export RCLONE_BWLIMIT=50k; {step}) & echo $! >uploader; }}")
     wait_until(
         lambda: any(path.stat().st_size > 1000 for path in objects(folder) - before if path.exists()),
         deadline=60,
-        waiting_for="a part of the segment",
+        waiting_for="a part of the file",
     )
     for process in psutil.Process(int((machine.folder / "uploader").read_text())).children(recursive=True):
         process.kill()
+
+
+@pytest.mark.parametrize(
+    "name", [f"abandoned/{SECOND}/{segment(9)}.zst", f"backups/{SECOND}/base.tar.gz", f"backups/{SECOND}/PG_VERSION"]
+)
+def test_restore_right_after_a_killed_upload_gets_no_part_of_a_file(machine, folder, name):
+    machine.back_up(SECOND, 1)
+    (info := machine.home / f"backups/{SECOND}.info").rename(later := machine.folder / "info")
+    machine.start()
+    machine.put(name, content := os.urandom(SIZE))
+    if name.startswith("backups"):
+        later.rename(info)
+    kill_upload(machine, folder, "copy_backups")
+
+    machine.read("fetch", "original", segment(0), FIRST)
+    machine.read("fetch_rest", "original", segment(0))
+    assert not (machine.folder / "fetched" / name).exists()
+
+    machine.start().read("fetch", "original", segment(0), SECOND)
+    assert (machine.folder / "fetched" / name).read_bytes() == content
+    machine.run("rclone lsf -R closed: >stored")
+    assert ".part" not in (machine.folder / "stored").read_text()
+
+
+def test_killed_upload_is_completed_and_leaves_nothing(machine, folder):
+    machine.start()
+    machine.put(f"wal/{segment(2)}", wal(SIZE - 100))
+    kill_upload(machine, folder, "copy_wal")
 
     machine.start().run("rclone lsf closed:wal >stored")
     assert (machine.folder / "stored").read_text().split() == [f"{segment(number)}.gz" for number in (1, 2)]
