@@ -64,8 +64,8 @@ def run(
     execute: Callable[..., Assessment],
     *,
     before_summary: Callable[[], None],
-) -> None:
-    """Ask for confirmation, run or resume the adoption with `execute`, and print its summary.
+) -> Assessment:
+    """Ask for confirmation, run or resume the adoption with `execute`, print its summary, and return the status.
 
     Raises:
         HaopError: the data are in the cluster, but the application cannot work.
@@ -85,6 +85,7 @@ def run(
     operator.remark("")
     for line in summary.lines(load(root).spec, assessment, haop):
         operator.remark(line)
+    return assessment
 
 
 def run_repair(plan: repair.RepairPlan, operator: Operator) -> None:

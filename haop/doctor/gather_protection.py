@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 from haop.backup import commands as backups
 from haop.backup.repository import Health
+from haop.backup.store import recovery_file
 from haop.cluster import Cluster
 from haop.doctor import gather_files
 from haop.doctor.facts import ALERT, FOLLOWER, ProtectionFacts
@@ -28,6 +29,7 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
     return ProtectionFacts(
         boot=_boot(project),
         backups=_backups(cluster),
+        is_recovery_file_outdated=recovery_file.is_outdated(project),
         notifier=_notifier(cluster),
         pairing=own,
         uncopied_files=gather_files.gather_unsynced(project),

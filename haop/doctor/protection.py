@@ -211,6 +211,8 @@ def _offsite(facts: Facts) -> Iterator[Obstacle]:
         health.offsite_error or not health.offsite_synced_at
     ):
         yield health.offsite_error or "the first offsite copy is not complete", "haop logs --node offsite"
+    if facts.protection.is_recovery_file_outdated:  # the store did not answer the `haop up` that applied the edit
+        yield "the recovery file lacks the store's present address or secrets", "haop up"
 
 
 def _follower(facts: Facts) -> Iterator[Obstacle]:

@@ -121,7 +121,7 @@ def run(
     ):
         migration.migrate_if_needed(cluster.project)
         cluster = _with_options(cluster, stored, options)
-        recovery_file.update(cluster.project, is_tested=True)  # else `haop up` would ask to keep the file just used
+        recovery_file.update(cluster.project)  # else `haop up` would ask to keep the file just used
         if isinstance(cluster.runtime, ContainerRuntime):
             swap.resume(cluster.runtime)  # before its first rename, that cancels the earlier restore
         if replacement.pending(cluster.project):

@@ -15,7 +15,7 @@ from haop.backup.config import Archive, Offsite
 from haop.backup.layout import SWITCHING
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.service import BackupService, concise_errors
-from haop.backup.store import recovery_file
+from haop.backup.store import changes, recovery_file
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
@@ -85,7 +85,7 @@ def _with_first_backup(
         commands.take(cluster, progress, full=True)
     else:
         post_restore.take_first_backup(cluster, progress)
-    return cluster, status.observe(cluster)
+    return cluster, changes.with_failed_edits(status.observe(cluster), changes.failed_edits(assessment))
 
 
 def _has_only_backups_of_cluster(cluster: Cluster) -> bool:
@@ -165,6 +165,7 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
     """Remove haop's services, what it has added to the server, and the project's files. Return what is left."""
     runtime, spec, root = runtime_of(cluster), cluster.project.spec, cluster.project.root
     left = [f"the backups in {BackupService.of(cluster, running=False).archive.repository}"]
+    is_opened = changes.save_access(cluster.project, progress)
     down.down(cluster, progress, volumes=True, report=lambda _: None)
     if not runtime.server.inspect():
         left.append(f"haop's roles in the data of {spec.container}, which has no container")
@@ -174,9 +175,11 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
             left += setup.remove(runtime.server.client(), cluster.secrets)
     runtime.stack.containers.untag(f"{IMAGE_PREFIX}{spec.name}")
     left += [f"the volume {name}, with the data from before a restore" for name in runtime.kept_volumes()]
-    recovery_file.update(cluster.project)
     recovery_files = [path for each in (RECOVERY_FILE, FORMER_RECOVERY_FILES) for path in root.glob(each.in_project)]
-    left += [f"{path}, which opens the offsite backups" for path in recovery_files]
+    if is_opened:
+        left.append(f"{recovery_file.path_of(cluster.project)}, which opens the offsite backups")
+    untested = (path for path in recovery_files if not (is_opened and path == recovery_file.path_of(cluster.project)))
+    left += [f"{path}, which may open offsite backups; it was not tested" for path in untested]
     if (root / UNDONE_CONFIG).exists():
         shutil.rmtree(root / STACK, ignore_errors=True)
         kept = f"its settings, the passwords in {ENV} (also any OFFSITE_PASSWORD), and any saved WAL in {DOT_HAOP}"

@@ -74,8 +74,6 @@ def test_new_password_is_taken_only_with_a_new_path(shop, store, caplog):  # noq
     edit_env(shop.root, password="second")
     assert (shop.haop("restart", "db2", "--yes").code, shop.password) == (0, first)
     assert shop.up() == refused
-    shop.file.unlink()  # as after haop join
-    assert shop.up() == refused
     assert (shop.password, shop.files) == (first, [shop.kept])
     assert "OFFSITE_PASSWORD=second" in (shop.root / ".env").read_text()
     assert shop.haop("backup", "list", "--offsite").code == 0
@@ -84,19 +82,21 @@ def test_new_password_is_taken_only_with_a_new_path(shop, store, caplog):  # noq
     store.fault = 500
     assert (shop.up(), shop.password) == (refused, first)
     assert "cannot be tested" in caplog.text
+    shop.file.unlink()  # as after haop join
+    assert (shop.up(), shop.file.exists()) == ((3, {"offsite-password", "offsite-not-opened"}, ""), False)
     store.fault = None
 
     shop.set_address(URL, f"{URL}2")  # as the hint says
-    assert "keep the old one too" in shop.up()[2]
+    assert "keep any earlier one too" in shop.up()[2]
     new = shop.kept | {"OFFSITE_STORE": f"{URL}2", "OFFSITE_PASSWORD": "second"}
     assert shop.files == [new, shop.kept]
     shop.await_backup()
     assert shop.up() == UNCHANGED
 
     edit_env(shop.root, password="third")  # 0.5.0 has applied that, and has written it into the recovery file
-    recovery_file.update(apply(Cluster.of(load_folder(shop.root)), NO_PROGRESS).cluster.project, is_tested=True)
+    recovery_file.update(apply(Cluster.of(load_folder(shop.root)), NO_PROGRESS).cluster.project)
     edit_env(shop.root, password="second")
-    assert "new recovery file" in shop.up()[2]
+    assert "keep the old one too" in shop.up()[2]
     assert (shop.password, shop.files[0]) == ("second", new)
 
 

@@ -137,13 +137,14 @@ def test_store_goes_from_protect_to_adopt_and_back(runtime, monkeypatch):
         password = recovery_file.read(file)["OFFSITE_PASSWORD"]
         edit_env(shop.project, password="second")
         assert "a new password needs a new path" in shop.haop(*command, "--yes", code=2)
-        assert "keeps its OFFSITE_PASSWORD" in shop.haop("up", "--yes", code=3)
+        assert "keeps its OFFSITE_PASSWORD" in shop.haop("protect", "db", "--yes", code=3)
         ports = str(support.free_ports(3))
-        assert "keeps its OFFSITE_PASSWORD" in shop.haop("adopt", "db", "--yes", "--first-port", ports)
+        assert "keeps its OFFSITE_PASSWORD" in shop.haop("adopt", "db", "--yes", "--first-port", ports, code=3)
         assert load(shop.project).secrets().values["OFFSITE_PASSWORD"] == password
         edit_env(shop.project, password=password)
         assert shop.haop("adopt", "db", "--offsite", URL, "--json")["offsite"] == expected
         assert file.name in shop.haop("adopt", "--undo", "--yes")
         shop.haop("protect", "db", "--yes")
-        assert str(file) in shop.haop("protect", "--undo", "--yes")
+        file.unlink()  # as after haop join
+        assert f"{file}, which opens" in shop.haop("protect", "--undo", "--yes")
         assert file.read_text() == kept

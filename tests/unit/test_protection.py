@@ -55,6 +55,7 @@ def seen(**values):
         (status_finding("backup-behind", "backup"), {"dropped_table", "lost_machine"}),
         (spec(sidecars={"backup": SIDECARS["backup"]}), {"lost_machine"}),
         (seen(backups=Health(offsite_error="denied")), {"lost_machine"}),
+        (seen(is_recovery_file_outdated=True), {"lost_machine"}),
         (seen(notifier=("the guard does not run", "haop up")), {"message"}),
         (without_nodes, ALL),
     ],

@@ -1,7 +1,7 @@
 """What `haop up` does about an edit of the store's address, key or password: it tests the edit on the store."""
 
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -13,13 +13,16 @@ from haop.backup.store.client import StoreClient
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
+from haop.model.health import health
 from haop.model.hint import Hint
 from haop.operations import desired_configuration
+from haop.operations.status import Assessment
 from haop.project import ENV, Edit, Project, env_file, loading
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)
+_CODES = frozenset({"offsite-password", "offsite-not-opened"})
 
 
 def with_working_password(cluster: Cluster, progress: Progress) -> Cluster:
@@ -33,14 +36,15 @@ def with_working_password(cluster: Cluster, progress: Progress) -> Cluster:
         return cluster
     wanted, running = written_variables(project), desired_configuration.applied_project(project.root)
     applied = recovery_file.variables(running) if running.is_applied else {}
-    if applied and not recovery_file.opens_same_backups(applied, wanted):
-        with tolerated("the recovery file of the present offsite store was not written", OSError):
-            recovery_file.update(running)  # after `haop join`, no other file here has the present password
     earlier = [each for each in (applied, recovery_file.stored(project)) if {STORE, PASSWORD} <= each.keys()]
     password = next((each for each in earlier if is_same_store(each, wanted)), wanted)[PASSWORD]
     if len(candidates := dict.fromkeys(each[PASSWORD] for each in (wanted, *earlier))) > 1:
         with tolerated(f"the {PASSWORD} of {ENV} cannot be tested"), progress.step("read the offsite store"):
-            password = next((each for each in candidates if _fits(project, {**wanted, PASSWORD: each})), password)
+            fitting = (each for each in candidates if _survey(project, {**wanted, PASSWORD: each}) != "unreadable")
+            password = next(fitting, password)
+    if applied and not recovery_file.opens_same_backups(applied, {**wanted, PASSWORD: password}):
+        with tolerated("the password of the previous offsite store was not saved", OSError):
+            recovery_file.save_untested(running)  # after `haop join`, no other file here has that password
     if password == cluster.secrets.values[PASSWORD]:
         return cluster
     edited = loading.with_edits(project, Edit(ENV, partial(env_file.with_values, changes={PASSWORD: password})))
@@ -78,14 +82,45 @@ def verify(cluster: Cluster, progress: Progress) -> Iterator[Finding]:
         )
         return
     with tolerated("the recovery file of the offsite store was not written", OSError):
-        recovery_file.update(project, is_tested=True)
+        recovery_file.update(project)
         _LOG.warning("%s: %s", advice(before, applied), recovery_file.path_of(project))
+
+
+def failed_edits(of_up: Assessment) -> tuple[Finding, ...]:
+    """Return the warnings of `verify` in a result of `haop up`. A later status lacks them: it does not test edits."""
+    return tuple(each for each in of_up.findings if each.code in _CODES and each.severity is not Severity.INFO)
+
+
+def with_failed_edits(later: Assessment, failed: Sequence[Finding]) -> Assessment:
+    """Return a status that was observed after `haop up`, with the edits that have failed there. Pure."""
+    if not failed:
+        return later
+    findings = (*failed, *(each for each in later.findings if each.code not in _CODES))
+    return replace(later, findings=findings, health=health(later.status, findings))
+
+
+def save_access(project: Project, progress: Progress) -> bool:
+    """Save the store's values of a project that is about to be removed. Return whether the recovery file has them.
+
+    They go into that file only if they open the store's backups.
+    """
+    if Offsite.name not in project.spec.sidecars:
+        return False
+    if recovery_file.stored(project) != (values := recovery_file.variables(project)):
+        with tolerated("the recovery file was not written"), progress.step("read the offsite store"):
+            if _survey(project, values) == "backups":
+                recovery_file.update(project)
+        recovery_file.save_untested(project)
+    return recovery_file.stored(project) == values
 
 
 def advice(before: Mapping[str, str], after: Mapping[str, str]) -> str:
     """Return what to do with a recovery file that has changed from `before`, which is empty if it was missing. Pure."""
     if not before:
-        return "the recovery file opens the offsite store; copy it elsewhere, unless you keep an identical one"
+        return (
+            "the recovery file opens the offsite store; copy it elsewhere, unless you keep an identical one, "
+            "and keep any earlier one too"
+        )
     if recovery_file.opens_same_backups(before, after):
         return "the offsite store has a new recovery file; copy it elsewhere, in place of the previous one"
     return (
@@ -94,7 +129,7 @@ def advice(before: Mapping[str, str], after: Mapping[str, str]) -> str:
     )
 
 
-def _fits(project: Project, values: Mapping[str, str]) -> bool:
-    """Return whether the store is empty, or the password decrypts it. Raises `HaopError` if it cannot be read."""
+def _survey(project: Project, values: Mapping[str, str]) -> str:
+    """Return what these values find: "empty", "backups" or "unreadable". Raises `HaopError` if the store fails."""
     client = StoreClient.for_project(StoreAccess.from_variables(values), project)
-    return client.run("survey", "quickly").strip() != "unreadable"
+    return client.run("survey", "quickly").strip().partition(" ")[0]

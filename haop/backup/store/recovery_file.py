@@ -36,28 +36,46 @@ def variables(project: Project) -> dict[str, str]:
 
 def stored(project: Project) -> dict[str, str]:
     """Return the variables of a project's recovery file; none if it is missing or cannot be read."""
-    try:
-        return read(path_of(project))
-    except Refused:
-        return {}
+    return _read_if_intact(path_of(project))
 
 
-def update(project: Project, *, is_tested: bool = False) -> None:
-    """Write the missing recovery file of a project with a store.
+def is_outdated(project: Project) -> bool:
+    """Return whether a project's recovery file exists, and has other values than those that the cluster runs with."""
+    if Offsite.name not in project.spec.sidecars or not project.uses_folder or project.lacks_applied_env:
+        return False
+    return bool(present := stored(project)) and present != variables(project)
 
-    An outdated file is replaced only if the project's values have just opened the store (`is_tested`). The file of
-    another store or password is then set aside: nothing else may open those backups.
+
+def former_paths(project: Project) -> list[Path]:
+    """Return the files that were set aside, the oldest first."""
+    return sorted(FORMER_RECOVERY_FILES.path(project).glob("*"))
+
+
+def update(project: Project) -> None:
+    """Write the recovery file of a project whose values have just opened its store.
+
+    The file of another store or password is set aside: nothing else may open those backups.
     """
     if Offsite.name not in project.spec.sidecars:
         return
     path, present, wanted = path_of(project), stored(project), variables(project)
-    if present == wanted or (path.exists() and not is_tested):
+    if present == wanted:
         return
     state_file.make_folder(path.parent, mode=0o755)
     if path.exists() and not opens_same_backups(present, wanted):
-        state_file.make_folder(former := FORMER_RECOVERY_FILES.path(project), mode=0o700)
-        state_file.replace(former / f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}-{path.name}", path.read_bytes(), mode=0o600)
+        _write_former(project, path.read_bytes())
     state_file.replace(path, render(project.spec.name, wanted), mode=0o600)
+
+
+def save_untested(project: Project) -> None:
+    """Save a project's values among the former files, unless a file has their store and password already.
+
+    They never become the recovery file: haop takes that file as proof that its values have opened the store.
+    """
+    values, known = variables(project), map(_read_if_intact, (path_of(project), *former_paths(project)))
+    if STORE in values and not any(opens_same_backups(values, each) for each in known):
+        state_file.make_folder(path_of(project).parent, mode=0o755)
+        _write_former(project, render(project.spec.name, values).encode())
 
 
 def opens_same_backups(first: Mapping[str, str], second: Mapping[str, str]) -> bool:
@@ -97,6 +115,18 @@ def find(folder: Path, url: str) -> dict[str, str]:
     if any(values != first for values in found.values()):
         raise Refused(f"{' and '.join(found)} differ for {url}", hint="name the right file in place of the URL")
     return first
+
+
+def _read_if_intact(path: Path) -> dict[str, str]:
+    try:
+        return read(path)
+    except Refused:
+        return {}
+
+
+def _write_former(project: Project, content: bytes) -> None:
+    state_file.make_folder(folder := FORMER_RECOVERY_FILES.path(project), mode=0o700)
+    state_file.replace(folder / f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}-{path_of(project).name}", content, mode=0o600)
 
 
 def _quoted(value: str) -> str:

@@ -92,8 +92,8 @@ def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
     consent = (_CONSENT,) if planned.includes_configuration else ()
     edited = cluster.edited(*planned.access.edits, *consent)
     render.check(edited.project, edited.stack())
-    recovery_file.update(cluster.project)  # `.env` may have the only password of the present store
-    recovery_file.update(edited.project, is_tested=True)
+    recovery_file.update(edited.project)
+    recovery_file.save_untested(cluster.project)  # `.env` may have the only password of the present store
     return save_edits(edited)
 
 

@@ -17,7 +17,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
-from haop.errors import HaopError, Refused
+from haop.errors import Degraded, HaopError, Refused
 from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
@@ -198,6 +198,7 @@ def _run(
 ) -> None:
     from haop.adoption import request
     from haop.adoption.adopt import execute
+    from haop.backup.store import changes
     from haop.protect import ladder
 
     if request.is_complete(plan):
@@ -205,7 +206,9 @@ def _run(
         store.turn_on(root)
     else:
         run = ladder.execute if plan.was_protected else execute
-        request.run(root, plan, passwords, terminal, run, before_summary=lambda: store.turn_on(root))
+        assessment = request.run(root, plan, passwords, terminal, run, before_summary=lambda: store.turn_on(root))
+        if store.failed_edits is None:
+            store.failed_edits = changes.failed_edits(assessment)
 
 
 def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
@@ -246,6 +249,9 @@ def _show_result(result: Result, store: "OffsiteSetup", *, as_json: bool) -> Non
 
     if store.dry_run:  # the text of the plan has been shown
         result = with_plan(result, store.plan)._replace(text=result.text)
+    for finding in store.failed_edits or ():
+        Terminal().warn(finding.message, finding.hint)
+        result = result._replace(exit_code=Degraded.exit_code)
     show(with_result(result, store.result), as_json)
 
 

@@ -16,6 +16,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cluster import Cluster
 from haop.errors import Refused
+from haop.model.finding import Finding
 from haop.model.hint import Hint
 from haop.operations import up
 from haop.project import CONFIG, load
@@ -36,6 +37,7 @@ class OffsiteSetup:
     files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies both options
     plan: StorePlan | None = None
     result: StoreResult | None = None
+    failed_edits: tuple[Finding, ...] | None = None  # of the store, in the command's last `haop up`; None: not known
 
     def require_backups(self, folder: str | None) -> None:
         """Refuse a new project without a folder for backups."""
@@ -79,7 +81,7 @@ class OffsiteSetup:
         self.ctx.find_root().obj = root
         cluster = open_cluster(self.ctx, changing=self.ctx.info_name, reads=Reads.FOLDER)
         with folder_in_hints(command_prefix(root)):
-            up.up(self.configure(cluster), Terminal())
+            self.failed_edits = changes.failed_edits(up.up(self.configure(cluster), Terminal()))
             self.await_copy(root)
 
     def configure(self, cluster: Cluster) -> Cluster:
