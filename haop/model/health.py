@@ -163,14 +163,13 @@ def _missing_folder(status: ClusterStatus) -> Iterator[Finding]:
 
 def _mounts_left_out(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Finding]:
     """Yield a note with its advice in the message: a hint would change the exit code of `haop status --strict`."""
-    remedy = "compose.volumes; then: haop up --yes"
-    if spec.application.service:
-        remedy = "your service; then: haop up --carry-edits --yes"
+    source = "your service" if spec.application.service else "compose.volumes"
+    command = "haop up --carry-edits --yes" if spec.application.service else "haop up --yes"
     for node in status.nodes:
         if left_out := node.service.mounts_left_out:
             message = (
                 f"{node.name} runs without the mount {', '.join(left_out)}, whose source was deleted or replaced; "
-                f"restore the source, or remove the mount from {remedy}"
+                f"restore the source, or remove the mount from {source}; then: {command}"
             )
             yield Finding(code="mount-left-out", severity=Severity.INFO, node=node.name, message=message)
 
