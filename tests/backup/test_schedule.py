@@ -92,7 +92,8 @@ def test_any_gap_after_the_newest_backup_is_recorded_once_and_ends_the_pause_aft
 def test_gap_during_a_backup_is_recorded_and_the_backup_is_kept_only_with_its_wal(backups, resumes, is_kept):
     """The backup's own checkpoint removes the WAL that a slow receiver lacks."""
     older = backups.add(1)
-    manifest = '"PostgreSQL-Backup-Manifest-Version": %s\\n"Timeline": 1\\n"Start-LSN": "0/9000028"\\n"End-LSN": "0/9000100"\\n'
+    manifest = '"PostgreSQL-Backup-Manifest-Version": %s\\n"Timeline": 1\\n'
+    manifest += '"Start-LSN": "0/9000028"\\n"End-LSN": "0/9000100"\\n'
     server = f"""
         identify_primary() {{ :; }}; query_primary() {{ :; }}; record_names() {{ :; }}; last_commit_of_run() {{ :; }}
         base_backup() {{ mkdir "$new"; printf '{manifest}' "$manifest_version" >"$new/backup_manifest"; }}
