@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from haop.backup.store import changes as store_changes
 from haop.cluster import Cluster
 from haop.drift import alter_system, findings, reading
 from haop.drift.comparison import Drift
@@ -324,4 +325,5 @@ def _observed_again(cluster: Cluster, assessment: status.Assessment) -> status.A
     """Return the status again, since the last one is from before the networks and the baseline were changed."""
     new = status.observe(Cluster.of(desired_configuration.applied_project(cluster.project.root)))
     notes = (each for each in assessment.findings if each.code not in findings.CODES)
-    return replace(new, findings=tuple(dict.fromkeys((*new.findings, *notes))))
+    new = replace(new, findings=tuple(dict.fromkeys((*new.findings, *notes))))
+    return store_changes.with_failed_edits(new, store_changes.failed_edits(assessment))
