@@ -172,7 +172,7 @@ class _Edit:
 
 def _has_failed_node(applied: Project) -> bool:
     """Return whether a node with usable data does not answer; False if haop cannot see that."""
-    with suppress(HaopError):
+    with suppress(HaopError):  # without evidence of a failure, the edit stays
         services = (
             node.service for node in Cluster.of(applied).engine.observe().nodes if isinstance(node, Unreachable)
         )

@@ -2,13 +2,15 @@
 
 import os
 import time
-from dataclasses import make_dataclass, replace
-from datetime import timedelta
+from dataclasses import replace
+from datetime import UTC, timedelta
 from unittest.mock import Mock
 
 import pytest
 
+from haop.backup import gaps
 from haop.backup.feature import _without_stale_times
+from haop.backup.repository import ArchiveGap, Health
 from haop.errors import ConnectionFailed
 from haop.follow import announcement, findings
 from haop.follow.config import Link
@@ -128,8 +130,19 @@ def test_promotion_counts_only_for_a_time(machine):
 
 
 def test_offsite_copy_after_a_promotion_keeps_its_time():
-    health = make_dataclass("Health", ["newest", "offsite_synced_at"])
-    assert [_without_stale_times(health(None, at), 2).offsite_synced_at for at in (1, 3)] == [None, 3]
+    assert [_without_stale_times(Health(offsite_synced_at=at), 2).offsite_synced_at for at in (1, 3)] == [None, 3]
+
+
+def test_promotion_hides_only_the_gap_of_the_other_machines_turn(machine):
+    project, now = machine(Stage.SOURCE, Stage.FOLLOWER), SYSTEM_CLOCK.now()
+    project.record(PROMOTE, "done", at=now - timedelta(minutes=60))
+
+    def gap(minutes_ago, backup_minutes_ago):
+        backup = f"{now.astimezone(UTC) - timedelta(minutes=backup_minutes_ago):%Y%m%dT%H%M%SZ}"
+        return ArchiveGap(now - timedelta(minutes=minutes_ago), backup, None)
+
+    of_turn, *own = gap(59, 3000), gap(57, 58), gap(10, 61)
+    assert gaps.to_report(project, [of_turn, *own]) == (*own,)
 
 
 @pytest.mark.parametrize(

@@ -545,6 +545,8 @@ def test_every_finding_of_status_has_its_check() -> None:
         "operations/desired_configuration.py",
         "follow/application/coverage.py",
         "file_backup/findings.py",
+        "backup/gaps.py",
+        "backup/store/changes.py",
         "file_sync/findings.py",
         "follow/application/stale_services.py",
         "follow/findings.py",

@@ -8,7 +8,7 @@ import pytest
 SCRIPT = Path(__file__).parents[2] / "templates" / "backup" / "offsite_fetch.sh"
 STUBS = """
 set -eu
-state=$PWD/state metadata=points HAOP_STORE=bucket/shop
+state=$PWD/state metadata=points unfinished='[.]part' HAOP_STORE=bucket/shop
 list_lines() { echo original; }
 use_line() { here=closed:; }
 list_newest_batch() { :; }
