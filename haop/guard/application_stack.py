@@ -23,6 +23,7 @@ from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.guard.records import STOPPED_WITH_STACK
 from haop.model.config.sections import image_layout
 from haop.model.config.sidecar import LINK
+from haop.model.config.spec import node_image
 from haop.model.service import Request, Service, State
 from haop.model.status import NoAnswer, Unreachable
 from haop.operations import down
@@ -206,6 +207,7 @@ def _start(cluster: Cluster) -> None:
         return
     try:
         with _after_commands(project), audited(project, "guard start with stack"):
+            _replace_lost_image(cluster)
             for node in project.spec.nodes:
                 runtime.reconnect(node.name)  # its creation after a prune may have been interrupted
             services = [each for each in cluster.services().values() if not (each.supervises or each.is_adopted)]
@@ -227,6 +229,26 @@ def _start(cluster: Cluster) -> None:
         _tell(cluster, "say", problem)
         if not isinstance(error, Refused):
             raise  # it is tried again
+
+
+def _replace_lost_image(cluster: Cluster) -> None:
+    """Name the adopted service's image as the nodes' image, if Compose has built that and it is gone.
+
+    With the containerd store, `docker compose down --rmi local` can delete an image that is in use. The nodes'
+    containers start without it, but the examination of the volume needs a new container.
+    """
+    from haop.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+
+    spec = cluster.project.spec
+    if not (image := node_image(spec)).startswith("haop-adopted-"):
+        return
+    docker = cluster.runtime.containers(spec.nodes[0].name)
+    for node in spec.nodes:
+        cluster.runtime.state(node.name)  # gives the name back to an image that has only lost that
+    if docker.has_image(image) or not (service := docker.inspect(_ENDPOINT)):
+        return
+    if f"PG_MAJOR={spec.postgres}" in docker.image_environment(built := images.nearest(docker, service)):
+        docker.tag(built, image)
 
 
 def _start_service(cluster: Cluster, service: Service) -> None:
