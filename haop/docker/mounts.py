@@ -29,7 +29,8 @@ def binds(container: Mapping[str, Any]) -> dict[str, str]:
 
 def named_in(error: str, sources: Mapping[str, str]) -> dict[str, str]:
     """Return the bind mounts that an error of Docker names. Docker has no codes for a failed start."""
-    return {at: source for at, source in sources.items() if re.search(rf"{re.escape(source)}(?![\w./-])", error)}
+    whole_path = r"(?<![\w./-])(/host_mnt)?{}(?![\w./-])"  # Docker Desktop adds that prefix
+    return {at: source for at, source in sources.items() if re.search(whole_path.format(re.escape(source)), error)}
 
 
 def alone(client: docker.APIClient, image: str, mount: Mapping[str, Any]) -> AbstractContextManager[str]:

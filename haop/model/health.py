@@ -169,7 +169,8 @@ def _mounts_left_out(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Findi
         if left_out := node.service.mounts_left_out:
             message = (
                 f"{node.name} runs without the mount {', '.join(left_out)}, whose source was deleted or replaced; "
-                f"restore the source, or remove the mount from {source}; then: {command}"
+                f"restore the source in place of Docker's empty folder, or remove the mount from {source}; "
+                f"then: {command}"
             )
             yield Finding(code="mount-left-out", severity=Severity.INFO, node=node.name, message=message)
 
