@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from haop.cluster import Cluster
 from haop.drift.records import FALLBACK, Fallback
@@ -27,6 +27,7 @@ Start = Callable[[Cluster], status.Assessment]
 
 _EVENT = "take back edit"
 _TABLES = ("postgres", "compose", "local")  # they decide whether a node starts
+_TLS_FILES = ("ssl_crl_file", "ssl_dh_params_file")  # a server needs them to start, and may have them among its data
 
 
 def guarded(
@@ -101,7 +102,19 @@ def _with_fallback(project: Project, fallback: Fallback) -> Cluster:
 
 def _start_failure(cluster: Cluster) -> str | None:
     node = cluster.engine.services()[cluster.project.spec.nodes[0].name]
-    return cluster.runtime.start_failure(cluster.settings(), node.secrets)
+    omitted = "".join(f"\n{name} = ''" for name in _TLS_FILES if _names_file_among_data(cluster, name))
+    return cluster.runtime.start_failure(cluster.settings() + omitted, node.secrets)
+
+
+def _names_file_among_data(cluster: Cluster, setting: str) -> bool:
+    """Return whether a setting names a file that each node has in its data directory, which a trial lacks."""
+    spec, data = cluster.project.spec, cluster.runtime.data
+    if not (data and (value := spec.parameters.get(setting))):
+        return False
+    if (path := PurePosixPath(value)).is_absolute() and not path.is_relative_to(spec.layout.data):
+        return False
+    nodes = [node.name for node in spec.nodes if cluster.runtime.state(node.name).state is not State.ABSENT]
+    return bool(nodes) and all(data.has_file(name, path) for name in nodes)
 
 
 def _starts(cluster: Cluster) -> bool:
@@ -139,7 +152,7 @@ class _Edit:
             yield
         except KeyboardInterrupt:
             with suppress(HaopError, OSError):  # the next `haop up` finds the record
-                if _has_failed_node(applied := desired_configuration.applied_project(self.root)):
+                if _failed_nodes(applied := desired_configuration.applied_project(self.root)):
                     with self.operator.step(f"take back {self}"):  # Ctrl-C starts nothing: the guard does
                         apply(_with_fallback(applied, self.fallback), self.operator)
                     audit.record(applied, _EVENT, ", ".join(self.keys))
@@ -148,19 +161,25 @@ class _Edit:
             if error.exit_code == Refused.exit_code:
                 raise
             applied = desired_configuration.applied_project(self.root)
-            has_ended = isinstance(error, NodeEnded) or isinstance(error.__cause__, NodeEnded)
-            if not (has_ended or _has_failed_node(applied)) or not self._take_back(applied, error):
+            ended = {each.node for each in (error, error.__cause__) if isinstance(each, NodeEnded)}
+            if not (failed := ended | _failed_nodes(applied)) or not self._take_back(applied, error, failed):
                 raise
             hint = "correct that edit, then repeat the command"
             # Without its cause, whose notes say that the database is down.
             raise HaopError(f"haop has taken back {self}, and the nodes run again: {error}", hint=hint) from None
 
-    def _take_back(self, applied: Project, error: HaopError) -> bool:
+    def _take_back(self, applied: Project, error: HaopError, failed: set[str]) -> bool:
         """Start the nodes with the previous configuration. If that fails too, add a note to the error."""
         self.operator.warn(f"{error}; taking back {self}")
         try:
             self.recover(_with_fallback(applied, self.fallback))
-        except HaopError as second:  # the edit is not the cause, and other nodes may need it
+        except HaopError as second:
+            if failed & _answering_nodes(applied):  # the edit has stopped that node, and would do so again
+                audit.record(applied, _EVENT, f"{', '.join(self.keys)}: {error}")
+                note = f"haop has taken back {self}, but another error remains: {second}"
+                error.__notes__ = [note, *getattr(second, "__notes__", ())]  # its own say that the database is down
+                return False
+            # The edit is not the cause, and other nodes may need it.
             with tolerated("the nodes keep the previous configuration", HaopError, OSError):
                 apply(Cluster.of(applied), self.operator)
             kept = f"the previous configuration fails too, so haop has kept {self}: {second}"
@@ -170,11 +189,19 @@ class _Edit:
         return True
 
 
-def _has_failed_node(applied: Project) -> bool:
-    """Return whether a node with usable data does not answer; False if haop cannot see that."""
+def _failed_nodes(applied: Project) -> set[str]:
+    """Return the nodes with usable data that do not answer; none if haop cannot see that."""
     with suppress(HaopError):  # without evidence of a failure, the edit stays
-        services = (
-            node.service for node in Cluster.of(applied).engine.observe().nodes if isinstance(node, Unreachable)
-        )
-        return any(each.state in {State.STOPPED, State.RUNNING} and not each.needs_rebuild for each in services)
-    return False
+        silent = (node for node in Cluster.of(applied).engine.observe().nodes if isinstance(node, Unreachable))
+        return {
+            node.name
+            for node in silent
+            if node.service.state in {State.STOPPED, State.RUNNING} and not node.service.needs_rebuild
+        }
+    return set()
+
+
+def _answering_nodes(applied: Project) -> set[str]:
+    with suppress(HaopError):  # the caller then reports the error of the start
+        return {node.name for node in Cluster.of(applied).engine.observe().reachable}
+    return set()

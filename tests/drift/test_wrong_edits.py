@@ -2,6 +2,7 @@
 
 import json
 import signal
+import subprocess
 from contextlib import contextmanager
 
 import pytest
@@ -104,6 +105,20 @@ def test_setting_that_does_not_start_is_refused_before_any_node_has_it(shop):
     shop.set(PARAMETERS, "shared_preload_libraries", "auto_explain")
     shop.run("up", "--yes")
     assert shop.sql("SHOW shared_preload_libraries") == [("auto_explain",)]
+
+
+@pytest.mark.runtimes("compose")
+def test_setting_may_name_a_file_that_each_node_has_in_its_data_directory(shop):
+    make = ("openssl", "genpkey", "-genparam", "-algorithm", "DH", "-pkeyopt", "group:ffdhe2048")
+    lines = subprocess.run(make, capture_output=True, text=True, check=True).stdout.splitlines()
+    ((data,),) = shop.sql("SHOW data_directory")
+    shop.set(PARAMETERS, "ssl_dh_params_file", "dh.pem")
+    for node in ("db1", "db2"):
+        assert "dh.pem" in shop.run("up", "--yes", code=2)
+        support.sql(shop.cluster, node, f"COPY (SELECT unnest(ARRAY{lines})) TO '{data}/dh.pem'")
+    shop.run("up", "--yes")
+    shop.run("restart", "--yes")
+    assert shop.sql("SHOW ssl_dh_params_file") == [("dh.pem",)]
 
 
 @pytest.mark.runtimes("local", "compose")
