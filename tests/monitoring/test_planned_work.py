@@ -8,9 +8,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.backup import gaps
+from haop.backup import gaps, repository
 from haop.backup.feature import _without_stale_times
-from haop.backup.repository import ArchiveGap, Health
+from haop.backup.repository import ArchiveGap
 from haop.errors import ConnectionFailed
 from haop.follow import announcement, findings
 from haop.follow.config import Link
@@ -130,7 +130,8 @@ def test_promotion_counts_only_for_a_time(machine):
 
 
 def test_offsite_copy_after_a_promotion_keeps_its_time():
-    assert [_without_stale_times(Health(offsite_synced_at=at), 2).offsite_synced_at for at in (1, 3)] == [None, 3]
+    found = (repository.Health(offsite_synced_at=at) for at in (1, 3))
+    assert [_without_stale_times(each, 2).offsite_synced_at for each in found] == [None, 3]
 
 
 def test_promotion_hides_only_the_gap_of_the_other_machines_turn(machine):
