@@ -32,12 +32,12 @@ class DataDirectory:
 
     @classmethod
     def of_container(cls, inspected: Mapping[str, Any]) -> Self | None:
-        """Return the data directory of an inspected container; None if no volume or folder has it."""
+        """Return the data directory of an inspected container; None if no writable volume or folder has it."""
         variables = dict(each.partition("=")[::2] for each in inspected["Config"]["Env"] or ())
         data = PurePosixPath(variables.get("PGDATA", ""))
         around = [each for each in inspected["Mounts"] if data.is_relative_to(each["Destination"])]
         mount = max(around, key=lambda each: len(each["Destination"]), default=None)
-        if not mount or mount["Type"] not in {"volume", "bind"}:
+        if not (mount and mount["RW"] and mount["Type"] in {"volume", "bind"}):
             return None
         options = {m["Target"]: m.get("VolumeOptions") or {} for m in inspected["HostConfig"].get("Mounts") or ()}
         subpath = options.get(mount["Destination"], {}).get("Subpath", "")

@@ -3,9 +3,10 @@
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Any
 
+from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
 from haop.docker import listing, swarm
 from haop.docker.containers import Containers
@@ -72,7 +73,9 @@ class WithUsersContainer(Containers):
         origin = ORIGIN.read_if_intact(self._haop_project)
         inspected = listing.inspected(self.client, listed) if origin else ()
         return [
-            each for each, found in inspected if origin and (data := data_location(found)) and data[0] == origin.volume
+            each
+            for each, found in inspected
+            if origin and (data := DataDirectory.of_container(found)) and data.volume == origin.volume
         ]
 
 
@@ -106,18 +109,6 @@ class ContainerClient:
 def variable(found: Mapping[str, Any], name: str) -> str:
     """Return an environment variable of an inspected container; "" if it has none of that name."""
     return str(dict(each.partition("=")[::2] for each in found["Config"]["Env"] or ()).get(name, ""))
-
-
-def data_location(found: Mapping[str, Any]) -> tuple[str, str] | None:
-    """Return the volume or folder with a container's `PGDATA`, and the path in it; None if no writable one has it."""
-    data = PurePosixPath(variable(found, "PGDATA"))
-    around = [each for each in found["Mounts"] if data.is_relative_to(each["Destination"])]
-    mount = max(around, key=lambda each: len(each["Destination"]), default=None)
-    if not (mount and mount["RW"] and mount["Type"] in {"volume", "bind"}):
-        return None
-    options = {each["Target"]: each.get("VolumeOptions") or {} for each in found["HostConfig"].get("Mounts") or ()}
-    subpath = options.get(mount["Destination"], {}).get("Subpath", "")
-    return mount.get("Name") or mount["Source"], str(subpath / data.relative_to(mount["Destination"]))
 
 
 def addresses(containers: Containers, found: Mapping[str, Any]) -> list[str]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from pathlib import PurePosixPath
 
+from haop.application.data_directory import DataDirectory
 from haop.protect import client
 from haop.protect.records import Definition
 from haop.protect.runtime import ContainerRuntime
@@ -19,7 +20,7 @@ _OF_MACHINE = re.compile(r"ssl|archive|synchronous.standby|[^=]*(file|director(y
 
 def record(runtime: ContainerRuntime) -> None:
     """Record the container's present definition. Without a container, the last one stays."""
-    if not ((found := runtime.server.inspect()) and (data := client.data_location(found))):
+    if not ((found := runtime.server.inspect()) and (data := DataDirectory.of_container(found))):
         return
     container, directory = runtime.server.client().container, PurePosixPath(client.variable(found, "PGDATA"))
     settings = [*portable_settings(found["Config"]["Cmd"] or ())]
@@ -32,7 +33,7 @@ def record(runtime: ContainerRuntime) -> None:
     }
     mount = max((each.at for each in container.mounts if directory.is_relative_to(each.at)), key=len)
     project = asdict(container.project) if container.project else None
-    DEFINITION.write(runtime.stack.project, Definition(project=project, volume=data[0], mount=mount, keys=keys))
+    DEFINITION.write(runtime.stack.project, Definition(project=project, volume=data.volume, mount=mount, keys=keys))
 
 
 def portable_settings(command: Sequence[str]) -> Iterator[str]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Any
 
+from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
 from haop.docker import helpers, images, swarm, volumes
 from haop.docker.containers import Containers
@@ -167,7 +168,7 @@ class ContainerRuntime(ComposeRuntime):
             for each in found["Mounts"]
             for name in _DATA_FOLDERS
         )
-        if found["HostConfig"]["AutoRemove"] or is_split or not client.data_location(found):
+        if found["HostConfig"]["AutoRemove"] or is_split or not DataDirectory.of_container(found):
             raise Refused(
                 "a restore needs all of PGDATA in one volume, and a container that outlasts its stop; "
                 f"{container} is not like that",

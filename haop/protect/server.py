@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
+from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
 from haop.errors import HaopError
 from haop.model.config.container import NODE
@@ -122,11 +123,11 @@ class ProtectedServer:
     def _ask(self, found: Mapping[str, Any], end: WalEnd) -> ServerWal:
         inside = self.client()
         if (old := inside.container).project and old.service:
-            data = client.data_location(found)
+            data = DataDirectory.of_container(found)
             with suppress(OSError):  # only a renamed or removed container needs it
                 ORIGIN.write(
                     self._project,
-                    Origin(project=asdict(old.project), service=old.service, volume=data[0] if data else None),
+                    Origin(project=asdict(old.project), service=old.service, volume=data.volume if data else None),
                 )
         variables = f"\\set segment '{end.segment}'\n\\set offset {end.offset}\n\\set length {len(end.content)}\n"
         return ServerWal(**json.loads(inside.sql(variables + query("protect/wal"))))

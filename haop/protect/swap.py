@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
 from haop.docker import helpers, volumes
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
@@ -16,7 +17,6 @@ from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.postgres.connection import query
 from haop.project.audit import record
-from haop.protect import client
 from haop.protect.records import ORIGIN, SWAP, Swap, Verdict
 from haop.protect.runtime import ContainerRuntime
 from haop.protect.server import is_running
@@ -89,9 +89,9 @@ def _new_swap(runtime: ContainerRuntime) -> Swap:
     if not server.inspect() and (origin := ORIGIN.read_if_intact(project)):
         compose_project.create(ComposeProject(**origin.project), origin.service)
     runtime.check_image()
-    if not (found := server.inspect()) or not (data := client.data_location(found)):
+    if not (found := server.inspect()) or not (data := DataDirectory.of_container(found)):
         raise Refused(f"{project.spec.container} does not exist", hint="create it; then repeat this command")
-    return Swap(volume=data[0], path=data[1], stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
+    return Swap(volume=data.volume, path=data.path, stamp=f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}")
 
 
 def _fill(runtime: ContainerRuntime) -> Swap:

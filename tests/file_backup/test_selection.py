@@ -81,7 +81,7 @@ def locations(chosen):
 def test_data_directory_is_the_containers_pgdata(mount, variable, subpath, path):
     inspected = {
         "Config": {"Env": [f"PGDATA={variable}"]},
-        "Mounts": [{"Type": "volume", "Name": "state", "Destination": mount}],
+        "Mounts": [{"Type": "volume", "Name": "state", "Destination": mount, "RW": True}],
         "HostConfig": {"Mounts": [{"Target": mount, "VolumeOptions": {"Subpath": subpath}}]},
     }
     assert DataDirectory.of_container(inspected) == DataDirectory("state", path)
