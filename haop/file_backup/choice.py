@@ -10,7 +10,7 @@ from itertools import zip_longest
 from haop.backup import choice
 from haop.backup.choice import Route, Target
 from haop.backup.repository import Repository, local_time
-from haop.file_backup.protocol import NAME, PAIRED, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.file_backup.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
 from haop.model.lsn import Lsn
 
 
@@ -89,7 +89,9 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
     if target == Target():
         if backups.ended:  # a later version of the database has the later files
             return at_time(snapshots, backups.ended.timestamp())
-        return Choice(snapshots[-1], until=max(end.timestamp(), snapshots[-1].ended))
+        followed = {each.tags.get(PREVIOUS) for each in snapshots}
+        last = [each for each in snapshots if each.id not in followed][-1]
+        return Choice(last, until=max(end.timestamp(), last.ended))
     route = choice.find_route(backups, target, end)
     if not target.name:
         limit = backups.ended.timestamp() if backups.ended else math.inf

@@ -16,7 +16,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.data_mounts import SERVICE
 from haop.application.declared import PROJECT, ComposeLocation, DeclaredMount
-from haop.application.mount_limits import MountLimits, is_in
+from haop.application.mount_limits import MountLimits, is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
 from haop.docker import listing
@@ -24,6 +24,7 @@ from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.docker.engine import translate_errors
 from haop.file_backup import mount_table
 from haop.file_backup.layout import Layout
+from haop.file_backup.records import Selection
 from haop.file_sync.survey import service_users
 from haop.project import CONFIG
 
@@ -82,15 +83,45 @@ def is_on_disk(project: ComposeProject) -> bool:
     return os.path.isdir(project.folder) and (not project.files or any(map(os.path.exists, project.files)))  # noqa: PTH112 - it never raises
 
 
-def latest_project(containers: Sequence[Listed]) -> ComposeProject | None:
-    """Return the project of the newest container whose Compose files are on this machine; a running one comes first.
+def latest_deployment(containers: Sequence[Listed], known: Layout | None) -> tuple[ComposeProject, float] | None:
+    """Return the project of the newest container whose Compose files are on this machine, and that container's time.
 
-    Compose does not recreate a service that has not changed, so the others may name the folder of an old release.
+    Compose does not recreate a service that has not changed, so the others may name the folder of an old release. A
+    running container comes first, unless it is older than the known deployment, whose services may only be stopped.
     """
     own = (each for each in containers if ADOPTED_SERVICE_OF not in each["Labels"])
-    projects = (_project(each["Labels"]) for each in sorted(own, key=lambda each: each["State"] in _ENDED))
-    found = next((each for each in projects if each.files and is_on_disk(each)), None)
-    return replace(found, files=tuple(compose_project.existing_files(found))) if found else None
+    ordered = sorted(own, key=lambda each: each["State"] in _ENDED)
+    found = [(_project(each["Labels"]), float(each["Created"])) for each in ordered]
+    if known:
+        later = [(project, at) for project, at in found if at >= known.deployed_at]
+        found = [*later, (known.project, known.deployed_at), *found]
+    for project, at in found:
+        if project.files and is_on_disk(project):
+            return replace(project, files=tuple(compose_project.existing_files(project))), at
+    return None
+
+
+def has_untrusted_link(latest: Selection, layout: Layout, observed: Observed) -> bool:
+    """Return whether a link that a service may have made leads a mount to a path that no container has.
+
+    A service must not bring other paths of the machine into the snapshots, and so into the reach of a restore.
+    """
+    mounts = latest.manifest.mounts
+    writable = [each.location for each in mounts if data_mounts.is_written(each.name, layout.declared)]
+    inner = (
+        os.path.realpath(outer) + each.location.removeprefix(outer)
+        for each in mounts
+        for outer in writable
+        if is_below(each.location, outer)
+    )
+    targets = {real for each in inner if (real := os.path.realpath(each)) != each and not latest.includes(real)}
+    mounted = (
+        folder
+        for container in observed.containers
+        for mount in container.listed["Mounts"]
+        for folder in mount_table.folders_of(container.pid, mount["Destination"])
+    )
+    return bool(targets and targets.difference(mounted))
 
 
 def follow(layout: Layout, observed: Observed) -> Layout:
@@ -98,7 +129,8 @@ def follow(layout: Layout, observed: Observed) -> Layout:
 
     A known mount stays unless another has taken its name or its place: its service may only be stopped.
     """
-    project = latest_project([each.listed for each in observed.containers]) or layout.project
+    found = latest_deployment([each.listed for each in observed.containers], layout)
+    project, deployed_at = found or (layout.project, layout.deployed_at)
     site, stack = ComposeLocation.of(project), layout.declared
     services, users = {**stack.services}, {**layout.users}
     mounts, folders = list[DeclaredMount](), dict[str, str]()
@@ -127,6 +159,7 @@ def follow(layout: Layout, observed: Observed) -> Layout:
     return replace(
         layout,
         project=project,
+        deployed_at=deployed_at,
         declared=replace(stack, project=name, mounts=tuple(sorted({*mounts}, key=_order)), services=services),
         data=data,
         limits=_limits(layout, project, data, database),

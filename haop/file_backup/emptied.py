@@ -9,7 +9,7 @@ from haop.file_backup.manifest import Mount
 
 UNKNOWN = 0  # in place of a time; then no snapshot may expire
 _LEFT_OVER = 10  # one file in so many: the application may have written some again, such as a placeholder
-_MANY_FILES = 50
+MANY_FILES = 50
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,6 +19,7 @@ class Contents:
     name: str
     targets: tuple[str, ...] = ()  # see `Mount`
     files: int
+    checksums: tuple[int, ...] = ()  # of the paths of its files, unless those are many
     at: float = UNKNOWN  # just after the snapshot's end
     is_data: bool = False
     excluded: tuple[str, ...] = ()  # its paths that were not counted
@@ -54,7 +55,11 @@ def since(before: Iterable[Contents], present: Sequence[Contents], missing: Coll
         if now.files and not earlier.is_data:
             return False
         is_excluded = earlier.at and not {*now.excluded} <= {*earlier.excluded}
-        return now.files <= earlier.files // _LEFT_OVER and not is_excluded
+        # As many files with other names are a rotation, as of dumps.
+        are_all_new = (
+            bool(earlier.checksums) and now.files < earlier.files and {*now.checksums}.isdisjoint(earlier.checksums)
+        )
+        return (are_all_new or now.files <= earlier.files // _LEFT_OVER) and not is_excluded
 
     return [*filter(is_lost, before)]
 
@@ -66,4 +71,4 @@ def still_lacking(lost: Iterable[Contents], present: Sequence[Contents]) -> list
 
 def of_names(names: Iterable[str]) -> tuple[Contents, ...]:
     """Return the contents of the mounts that 0.5.0 has seen with many files; it did not record when."""
-    return tuple(Contents(name=name, files=_MANY_FILES) for name in names)
+    return tuple(Contents(name=name, files=MANY_FILES) for name in names)

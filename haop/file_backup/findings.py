@@ -70,10 +70,10 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
 
 def emptied_hint(lost: Contents, where: str = "") -> Hint:
     """Return how to get the files of an emptied mount, and how to end the warning. `where` precedes the command."""
-    command = f"haop restore --path {shlex.quote(lost.name)} --to-time"
     time = f'"{moment(lost.at)}"' if lost.at else "TIME"
     return Hint(
-        f"to get a copy of the files, in the application's folder {where or 'run: '}{command} {time}; once they are "
-        "back in place, or if you do not need them: haop acknowledge",
+        f"to get a copy of the files, in the application's folder {where or 'run: '}haop restore "
+        f"--path {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
+        "haop acknowledge",
         "restore",
     )

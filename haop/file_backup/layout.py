@@ -25,6 +25,7 @@ class Layout:
     """The application on this machine. The names of the fields, and those within them, are a stored format."""
 
     project: ComposeProject
+    deployed_at: float = 0  # when the container that has named the project was created
     declared: DeclaredProject  # each service with only its image and its volumes
     database: str  # the service
     data: DataDirectory

@@ -59,10 +59,13 @@ class Application:
         compose, service = override.project, override.service
         return cls(root=root, spec=spec, project=compose, database=service, data_volume=volume, override=override)
 
-    def as_deployed(self) -> Self:
+    def as_deployed(self, known: Layout | None) -> Self:
         """Return the application with the folder and the Compose files of its latest deployment."""
         containers = data_mounts.containers_of(Containers("", None), ComposeLocation.of(self.project))
-        project = deployed.latest_project(containers) or self.project
+        found = deployed.latest_deployment(
+            containers, known if known and known.project.name == self.project.name else None
+        )
+        project = found[0] if found else self.project
         if not self.override:
             return replace(self, project=project)
         override = deployed_override(self.override, project, self.root.name)
@@ -94,17 +97,19 @@ def deployed_override(override: Override, project: ComposeProject, own_folder: s
 
 def select(application: Application, repository: str, exclude: Sequence[str], earlier: Selection | None) -> Selection:
     """Return the mounts to back up. `earlier` adds what a stopped service or a former cluster no longer shows."""
-    application = application.as_deployed()
+    before = Layout.of(earlier) if earlier else None
+    application = application.as_deployed(before)
     stack, site, docker = application.declarations(), ComposeLocation.of(application.project), Containers("", None)
     containers = data_mounts.containers_of(docker, site)
     others = [each for each in containers if each["Labels"].get(SERVICE) != application.database]
-    data = _data_directory(application, stack, Layout.of(earlier) if earlier else None)
+    data = _data_directory(application, stack, before)
     limits = mount_limits.detect_limits(
         application.root, application.spec, application.project, data=None, repositories=[repository]
     )
     user, group = operator_ids(docker)
     layout = Layout(
         project=application.project,
+        deployed_at=before.deployed_at if before else 0,
         declared=replace(stack, services={name: _essentials(each) for name, each in stack.services.items()}),
         database=application.database,
         data=data,

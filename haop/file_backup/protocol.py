@@ -19,6 +19,7 @@ STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
 # The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.
 NAME, PAIRED, REHEARSAL, REPAIRED = "name", "paired", "rehearsal", "repaired"
 REPLACES = "replaces"  # the ID of an attempt whose manifest lacks problems; a store may refuse to delete it
+PREVIOUS = "previous"  # the ID of the snapshot before it: after a correction of the clock, that has a later time
 WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start, and at the end of the one before it
 
 
@@ -69,6 +70,7 @@ class Take:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Taken:
+    snapshot: str  # its ID
     files: int
     bytes: int
     sqlite_files: tuple[str, ...]

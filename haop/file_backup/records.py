@@ -41,6 +41,7 @@ class Status:
     resumed_at: float = 0  # by `haop up`
     attempted_at: float = 0
     taken_at: float = 0  # when the newest snapshot began
+    snapshot: str = ""  # its ID
     checked_at: float = 0
     pruned_at: float = 0
     files: int = 0

@@ -19,7 +19,7 @@ from haop.file_backup.mounts import Application
 from haop.file_backup.records import SELECTION, Selection, Status
 from haop.file_backup.selection import EXCLUDED
 from haop.file_backup.status import StatusStore, save_selection, saved_selection
-from haop.file_backup.task import INCOMPLETE, Task, with_problem
+from haop.file_backup.task import INCOMPLETE, Task, latest_selection, with_problem
 from haop.project import CONFIG, Edit, Project, toml_text
 from haop.runtimes.hosts import ssh
 from haop.system.progress import Progress
@@ -44,7 +44,9 @@ def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
         earlier = saved_selection(project)
     with tolerated("the mounts to back up were not examined"):
         if application := Application.of(project):
-            selection = mounts.select(application, archive.repository, archive.exclude, earlier)
+            selection = mounts.select(
+                application, archive.repository, archive.exclude, latest_selection(cluster) or earlier
+            )
             SELECTION.write(project, replace(selection, repository=_local_folder(project, archive, earlier)))
             _report_changes(earlier, selection, archive.exclude)
             store.update(partial(_with_selection, selection=selection))

@@ -21,11 +21,12 @@ from haop.errors import HaopError, Refused
 from haop.file_backup import choice, restore
 from haop.file_backup.choice import Choice
 from haop.file_backup.jobs import SharedContainer
+from haop.file_backup.layout import Layout
 from haop.file_backup.manifest import Manifest
 from haop.file_backup.mounts import Application
 from haop.file_backup.records import Selection
 from haop.file_backup.restore import Place
-from haop.file_backup.task import Task, repository_of
+from haop.file_backup.task import latest_selection, repository_of
 from haop.guard import config as guard
 from haop.model.hint import Hint
 from haop.project.names import ID_KEY
@@ -74,7 +75,8 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
     application = Application.of(cluster.project)
     if not (application and Archive.name in cluster.project.spec.sidecars):
         raise _no_snapshot_error()
-    project, today = application.as_deployed().project, _latest_selection(cluster)
+    today = latest_selection(cluster)
+    project = application.as_deployed(Layout.of(today) if today else None).project
     site = ComposeLocation(os.path.realpath(project.folder), project.name)
     # For any other target haop first reads the database's backups, which may take longer than the container waits.
     predicted = _present_place(today, text, base, site) if target.time or target == Target() else []
@@ -102,14 +104,6 @@ def name_beside(name: str, stamp: str) -> str:
     """
     path = PurePosixPath(name)
     return f"{path.stem[:_LONGEST_STEM]}.restored-{stamp}{path.suffix[:8]}"
-
-
-def _latest_selection(cluster: Cluster) -> Selection | None:
-    if not (task := Task.of(cluster)):
-        return None
-    with suppress(HaopError):  # over hosts etcd has the status, and may be down
-        return task.latest(task.status.read())
-    return task.selection
 
 
 def _database_paths(today: Selection | None) -> list[str]:

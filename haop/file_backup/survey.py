@@ -29,7 +29,9 @@ class Survey:
 
 @dataclass(frozen=True, slots=True)
 class Surveyed:
-    selection: Selection | None  # None: the Compose folder is gone, or Docker runs in a virtual machine
+    # None: the latest one stays. The Compose folder is gone, Docker runs in a virtual machine, or a link is not
+    # trusted; the snapshot reports such a link.
+    selection: Selection | None
 
 
 def run(job: Survey) -> Surveyed:
@@ -38,7 +40,7 @@ def run(job: Survey) -> Surveyed:
     assert layout
     _enter_machine(layout.home)
     layout = deployed.follow(layout, job.observed)
-    if not deployed.is_on_disk(layout.project):
+    if not deployed.is_on_disk(layout.project) or deployed.has_untrusted_link(job.latest, layout, job.observed):
         return Surveyed(None)
     chosen = selection.choose(layout, [each.listed for each in job.observed.containers], job.exclude, job.latest)
     return Surveyed(replace(chosen, machine=job.latest.machine, repository=job.latest.repository))

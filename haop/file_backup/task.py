@@ -27,6 +27,7 @@ from haop.file_backup.protocol import (
     HOST,
     NAME,
     PAIRED,
+    PREVIOUS,
     PREVIOUS_END,
     REHEARSAL,
     WAL_POSITION,
@@ -109,7 +110,13 @@ class Task:
             containers = self.containers()
             selection, problems = self._follow(self.latest(before), containers, report)
             manifest = self._manifest(selection, containers, before)
-            tags = {NAME: name, WAL_POSITION: position(), PREVIOUS_END: before.wal_at_end, **self.tags}
+            tags = {
+                NAME: name,
+                WAL_POSITION: position(),
+                PREVIOUS: before.snapshot,
+                PREVIOUS_END: before.wal_at_end,
+                **self.tags,
+            }
             has_same_paths = before.selection == self.digest and _paths(selection) == _paths(self.latest(before))
             job = Take(
                 manifest=replace(manifest, problems=(*problems, *manifest.problems)),
@@ -124,7 +131,7 @@ class Task:
                 ),
                 tags={key: value for key, value in tags.items() if value},
                 known_sqlite_files=before.sqlite_files,
-                examined_at=before.taken_at if has_same_paths and not rereads else 0,
+                examined_at=before.taken_at if has_same_paths and not rereads and before.taken_at < began else 0,
                 contents=before.contents or emptied.of_names(before.filled),
                 emptied=before.emptied,
                 missing=tuple(each.name for each in selection.manifest.mounts if each not in manifest.mounts),
@@ -137,6 +144,7 @@ class Task:
             lambda status: replace(
                 with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
                 taken_at=began,
+                snapshot=taken.snapshot,
                 wal_at_end=end,
                 files=taken.files,
                 bytes=taken.bytes,
@@ -187,7 +195,7 @@ class Task:
         self.status.update(lambda status: with_problem(status, job, ""))
 
     def _follow(self, latest: Selection, containers: Listed, report: Report) -> tuple[Selection, list[str]]:
-        """Return the mounts that the containers have today; or else the latest ones, with the problem."""
+        """Return the containers' present mounts; or else the latest ones, with a problem after a deployment."""
         if not latest.layout:
             return latest, []
         docker = Containers("", None)
@@ -199,8 +207,10 @@ class Task:
                 replace(self.repository, store=None, folder=None),
             )
             return plain.run(job, Surveyed, report, read_only={"/": HOST}).selection or latest, []
-        except HaopError as error:
-            return latest, [f"the containers' present mounts were not examined: {error.message}"]
+        except HaopError as error:  # some engines refuse that mount; `haop up` needs none
+            selected_at = self.status.read().resumed_at
+            is_outdated = any(each["Created"] > selected_at for each in containers)
+            return latest, [f"the containers' present mounts were not examined: {error.message}"] * is_outdated
 
     def _manifest(self, selection: Selection, containers: Listed, before: Status) -> Manifest:
         docker, manifest = Containers("", None), selection.manifest
@@ -220,6 +230,15 @@ class Task:
             running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
             deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
         )
+
+
+def latest_selection(cluster: Cluster) -> Selection | None:
+    """Return the mounts as the newest snapshot or `haop up` has found them; None unless this machine backs them up."""
+    if not (task := Task.of(cluster)):
+        return None
+    with suppress(HaopError):  # over hosts etcd has the status, and may be down
+        return task.latest(task.status.read())
+    return task.selection
 
 
 def repository_of(cluster: Cluster) -> FileRepository:

@@ -9,7 +9,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from haop.application.declared import PROJECT, ComposeLocation
+from haop.backup.choice import Target
 from haop.backup.config import Archive
+from haop.backup.repository import Repository
 from haop.file_backup import choice, findings, restore, schedule
 from haop.file_backup.manifest import Manifest, Mount
 from haop.file_backup.protocol import Snapshot
@@ -54,6 +56,16 @@ def test_rehearsal_and_returned_machine_give_no_files_to_production(cluster_id, 
     taken = [snapshot(10, "lost"), snapshot(20, "trial", rehearsal="yes"), snapshot(40, "new"), snapshot(50, "lost")]
     own = choice.of_cluster(taken, cluster_id, begun and datetime.fromtimestamp(begun, UTC))
     assert [each.id for each in own] == ids.split()
+
+
+@pytest.mark.parametrize("now", [HOUR, DAY])
+def test_latest_state_has_the_last_snapshot_although_earlier_ones_had_a_clock_that_was_ahead(now):
+    first = snapshot(100)
+    ahead = snapshot(2 * HOUR + 200, previous=first.id)
+    still_ahead = snapshot(2 * HOUR + 300, previous=ahead.id)
+    corrected = snapshot(400, previous=still_ahead.id)
+    listed = [first, corrected, ahead, still_ahead]
+    assert choice.for_target(listed, Target(), Repository(), datetime.fromtimestamp(now, UTC)).snapshot == corrected
 
 
 def test_source_and_follower_share_their_snapshots_until_the_source_ends():

@@ -1,8 +1,12 @@
 """Which mounts a snapshot has after a deployment, and which ones count as emptied. No container runs."""
 
 import json
+import subprocess
+import sys
+from collections import defaultdict
 from contextlib import chdir
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from unittest.mock import Mock, patch
 
@@ -12,15 +16,16 @@ from haop.application import mount_limits
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, DeclaredMount, DeclaredProject
-from haop.errors import Refused
-from haop.file_backup import deployed, emptied, mounts, selection
+from haop.errors import HaopError, Refused
+from haop.file_backup import deployed, emptied, mount_table, mounts, selection, survey, task
 from haop.file_backup.deployed import Container, Observed
 from haop.file_backup.emptied import Contents
+from haop.file_backup.jobs import FileRepository
 from haop.file_backup.layout import Layout
 from haop.file_backup.manifest import Manifest, Mount
-from haop.file_backup.protocol import Placement, Restore
-from haop.file_backup.records import SELECTION, STATUS
-from haop.file_backup.worker import inventory, restore
+from haop.file_backup.protocol import Placement, Restore, Take
+from haop.file_backup.records import SELECTION, STATUS, Status
+from haop.file_backup.worker import inventory, restore, snapshot
 from tests.file_backup.application import write
 from tests.observed import haop_toml
 
@@ -30,7 +35,7 @@ LABEL = "com.docker.compose"
 DATA = "/var/lib/postgresql/data"
 
 
-def container(service, folder, *sources, state="running", data=None):
+def container(service, folder, *sources, state="running", data=None, created=1):
     """Each source is SOURCE:TARGET, as for `docker run`."""
     listed = []
     for source, target in (each.split(":") for each in sources):
@@ -39,7 +44,7 @@ def container(service, folder, *sources, state="running", data=None):
     labels = {"service": service, "project": "shop", "project.working_dir": str(folder)}
     labels["project.config_files"] = f"{folder}/compose.yaml"
     entry = {"Labels": {f"{LABEL}.{key}": value for key, value in labels.items()}, "Mounts": listed, "State": state}
-    return Container(listed=entry, image="app", data=data)
+    return Container(listed={**entry, "Created": created}, image="app", data=data)
 
 
 def selected(base, *containers, data=None):
@@ -63,6 +68,12 @@ def selected(base, *containers, data=None):
     }
     layout = deployed.follow(layout, Observed(containers, volumes))
     return selection.choose(layout, [each.listed for each in containers], (), None)
+
+
+def surveyed(latest, *containers):
+    """Return the selection of the next snapshot, as the job finds it."""
+    with patch.object(survey, "_enter_machine"):
+        return survey.run(survey.Survey(latest, Observed(containers, {}), ())).selection or latest
 
 
 def locations(chosen):
@@ -134,6 +145,56 @@ def test_mount_of_a_service_without_a_container_stays(tmp_path):
     assert "uploads" in locations(selected(tmp_path))
 
 
+@pytest.mark.parametrize("states", [["exited"], []], ids=["stopped", "removed"])
+def test_release_stays_while_only_a_service_of_the_old_one_runs(tmp_path, states):
+    new, cache = write(tmp_path / "2/compose.yaml", "").parent, container("cache", tmp_path / "1")
+    app = partial(container, "app", new, f"{new}/public:/public", created=2)
+    running = selected(tmp_path, app(), cache)
+
+    stopped = surveyed(running, *(app(state=each) for each in states), cache)
+
+    assert (locations(stopped)["."], locations(stopped)["./public"]) == (str(new), f"{new}/public")
+    back = container("app", tmp_path / "1", created=3)
+    assert locations(surveyed(stopped, back, cache))["."] == f"{tmp_path}/1"
+
+
+@pytest.mark.parametrize(("is_mounted", "location"), [(False, "1/data/uploads"), (True, "other")])
+def test_link_in_a_writable_mount_is_followed_only_if_a_container_has_its_target(tmp_path, is_mounted, location):
+    data, other = tmp_path / "1/data", write(tmp_path / "other/file", "").parent
+    app = replace(container("app", tmp_path / "1", f"{data}:/data", f"{data}/uploads:/uploads"), pid=7)
+    (data / "uploads").mkdir(parents=True)
+    before = selected(tmp_path, app)
+    (data / "uploads").rmdir()
+    (data / "uploads").symlink_to(other)
+
+    with patch.object(mount_table, "folders_of", return_value=[str(other)] * is_mounted):
+        assert locations(surveyed(before, app))["./data/uploads"] == f"{tmp_path}/{location}"
+
+
+@pytest.mark.parametrize(("created", "is_reported"), [(99, False), (101, True)])
+def test_survey_that_cannot_run_is_a_problem_only_after_a_deployment_without_haop_up(tmp_path, created, is_reported):
+    app, status = container("app", tmp_path / "1", created=created), Mock(read=lambda: Status(resumed_at=100))
+    latest, repository = selected(tmp_path, app), FileRepository(cluster="ha", cluster_id="1", store=None)
+    backup = task.Task(repository=repository, selection=latest, archive=Mock(), status=status, tags={})
+
+    with patch.object(task, "Containers"), patch.object(deployed, "observe", side_effect=HaopError("denied")):
+        chosen, problems = backup._follow(latest, [app.listed], print)
+
+    assert (chosen, bool(problems)) == (latest, is_reported)
+
+
+def test_survey_ends_if_a_file_system_does_not_answer():
+    script = """
+import time
+from haop.file_backup import survey
+from haop.file_backup.worker import __main__ as worker
+survey.run, worker.converted, worker._SURVEY_SECONDS = time.sleep, lambda job, _: job, 0.1
+worker._survey(600)
+"""
+    done = subprocess.run((sys.executable, "-uc", script), capture_output=True, timeout=60, check=False)
+    assert "does not answer" in json.loads(done.stdout)["error"]
+
+
 def test_hint_for_compose_files_in_another_tool_names_no_missing_folder(tmp_path):
     project = ComposeProject(name="shop", folder="/artifacts/k8w0", files=["/artifacts/k8w0/docker-compose.yaml"])
     application = mounts.Application(root=tmp_path, spec=haop_toml(), project=project, database="db", data_volume=None)
@@ -164,6 +225,31 @@ UPLOADS = Contents(name="uploads", targets=("/uploads of app",), files=0, at=1, 
 def test_mount_is_emptied_if_it_loses_nearly_all_files(before, now, is_lost):
     earlier = replace(UPLOADS, **before)
     assert emptied.since([earlier], [replace(UPLOADS, **now)], ()) == [earlier] * is_lost
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "is_lost"),
+    [
+        ("a b c", "new", True),
+        ("a b old/c", "new/c other", True),
+        ("a b c", "c", False),
+        ("monday.dump", "tuesday.dump", False),
+    ],
+)
+def test_few_files_are_lost_although_the_application_has_written_new_ones(tmp_path, before, now, is_lost):
+    def contents(folder, names):
+        for name in names.split():
+            write(tmp_path / folder / name, "")
+        mount = Mount(name="uploads", source="uploads", location=f"/{folder}", is_data=True)
+        manifest = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(mount,))
+        job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
+        with (
+            patch("haop.file_backup.manifest.snapshot_path", lambda location: f"{tmp_path}{location}"),
+            patch.object(snapshot, "_store", return_value=(defaultdict(int, snapshot_id="1"), [])),
+        ):
+            return snapshot.take(Mock(), job).contents
+
+    assert bool(emptied.since(contents("before", before), contents("now", now), ())) == is_lost
 
 
 def test_folders_and_the_databases_files_do_not_count_as_content(tmp_path):

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from itertools import count
@@ -18,6 +19,7 @@ from haop.state.record import converted
 from haop.system.waiting import wait_until
 
 _IDLE_SECONDS = 60  # then the command that shares the container was killed
+_SURVEY_SECONDS = 60
 _READING: dict[type, Callable[[Restic, Any], object]] = {
     protocol.ListSnapshots: restore.list_snapshots,
     protocol.ReadManifest: restore.read_manifest,
@@ -40,9 +42,7 @@ def main() -> None:
     store = converted(request["store"], protocol.Store) if request["store"] else None
     try:
         if request["kind"] == "Survey":
-            from haop.file_backup import survey  # noqa: PLC0415 - no other job needs its many imports
-
-            _send(result=survey.run(converted(request["job"], survey.Survey)))
+            _survey(request["job"])
             return
         writes = getattr(protocol, request["kind"]) in _WRITING
         restic = Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text))
@@ -54,6 +54,22 @@ def main() -> None:
             request = next(requests)
     except (HaopError, OSError) as error:
         _send(error=str(error))
+
+
+def _survey(job: Any) -> None:
+    """Run the survey with a deadline. A dead NFS server blocks a process until it is killed, and no handler runs."""
+    from haop.file_backup import survey  # noqa: PLC0415 - no other job needs its many imports
+
+    def give_up() -> None:
+        _send(error="a file system with a mount of the application does not answer")
+        os._exit(1)
+
+    deadline = threading.Timer(_SURVEY_SECONDS, give_up)
+    deadline.start()
+    try:
+        _send(result=survey.run(converted(job, survey.Survey)))
+    finally:
+        deadline.cancel()
 
 
 def _requests() -> Iterator[Any]:

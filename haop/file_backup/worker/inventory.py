@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from haop.application import database_files
+from haop.file_backup.emptied import MANY_FILES
 
 SQLITE_JOURNALS = ("-journal", "-wal", "-shm")
 _SQLITE_HEADER, _LEAST_PAGE = b"SQLite format 3\0", 512
@@ -21,6 +22,7 @@ class Inventory:
     database_folders: set[str] = field(default_factory=set)
     devices: list[str] = field(default_factory=list)
     files: Counter[str] = field(default_factory=Counter)  # by the folder that has them
+    first_files: list[str] = field(default_factory=list)  # all of them, unless they are many
 
     def count(self, path: str) -> int:
         """Return the number of files and links below a folder."""
@@ -43,6 +45,8 @@ def examine(tops: Iterable[str], skipped: Collection[str], known: Collection[str
                 found.devices.append(path)
             elif stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
                 found.files[path.rpartition("/")[0]] += 1
+                if len(found.first_files) < MANY_FILES:
+                    found.first_files.append(path)
                 if (status.st_ctime >= since or path in known) and _is_sqlite(path, status):
                     found.sqlite_files.append(path)
     return found

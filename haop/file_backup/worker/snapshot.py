@@ -2,8 +2,10 @@
 
 import glob
 import json
+import math
 import os
-from collections.abc import Iterator, Sequence
+import zlib
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -31,7 +33,7 @@ def take(restic: Restic, job: Take) -> Taken:
     copied, problems = _copy_sqlite_files(found.sqlite_files, job, restic)
     links = (each.name for each in job.manifest.mounts if os.path.realpath(each.path) != each.path)
     problems = [*job.manifest.problems, *(f"{name} has become a symbolic link" for name in links), *problems]
-    contents = [*_contents(job, found)]
+    contents = [*_contents(job, found, skipped | excluded)]
     lost = emptied.since(job.contents, contents, job.missing)
     lacking = emptied.still_lacking([*job.emptied, *lost], contents)
     manifest = replace(
@@ -48,6 +50,7 @@ def take(restic: Restic, job: Take) -> Taken:
     )
     summary, unread = _store(restic, manifest, options, rereads=job.rereads)
     return Taken(
+        snapshot=summary["snapshot_id"],
         files=summary["total_files_processed"] - len(copied) - 1,
         bytes=summary["total_bytes_processed"] - sum(Path(sqlite_copy_path(each)).stat().st_size for each in copied),
         sqlite_files=tuple(found.sqlite_files),
@@ -95,12 +98,17 @@ def _unread_files(errors: Sequence[str]) -> list[str]:
     return [*unread[:_MOST_UNREAD_FILES], *([f"{more} more files could not be read"] if more > 0 else [])]
 
 
-def _contents(job: Take, found: inventory.Inventory) -> Iterator[Contents]:
+def _contents(job: Take, found: inventory.Inventory, skipped: Collection[str]) -> Iterator[Contents]:
     for mount in job.manifest.mounts:
+        files = 1 if Path(mount.path).is_file() else found.count(mount.path)
+        few = (
+            inventory.examine([mount.path], skipped, (), math.inf).first_files if 0 < files < emptied.MANY_FILES else []
+        )
         yield Contents(
             name=mount.name,
             targets=mount.targets,
-            files=1 if Path(mount.path).is_file() else found.count(mount.path),
+            files=files,
+            checksums=tuple(sorted(zlib.crc32(os.fsencode(each.removeprefix(mount.path))) for each in few)),
             is_data=mount.is_data,
             excluded=tuple(each for each in job.manifest.left_out if each.startswith(f"{mount.name}/")),
         )
