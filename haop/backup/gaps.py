@@ -31,10 +31,10 @@ def to_report(project: Project, gaps: Sequence[ArchiveGap]) -> tuple[ArchiveGap,
 
 
 def findings(gaps: Sequence[ArchiveGap]) -> Iterator[Finding]:
-    """Yield the finding for the newest gap. Its text changes only with a further gap, because each text is sent."""
+    """Yield the finding for the newest gap. Its text does not change with time, because each new text is sent."""
     if gaps:
         # Without a hint, which would change the exit code of `haop status --strict`.
-        message = f"the WAL archive has a gap: {_describe(gaps[-1])}"
+        message = f"the WAL archive has a gap {_describe(gaps[-1])}"
         yield Finding(code="backup-gap", severity=Severity.INFO, node=Archive.name, message=message)
 
 
@@ -53,9 +53,9 @@ def record_events(project: Project, service: str, gaps: Sequence[ArchiveGap]) ->
 
 def _describe(gap: ArchiveGap) -> str:
     """Describe a gap in UTC, so that the guard and each operator get the same text."""
-    since = f"{gap.last_commit.astimezone(UTC):%F %T} UTC" if gap.last_commit else f"the WAL after backup {gap.backup}"
-    found = f"{gap.found_at.astimezone(UTC):%F %T} UTC"
-    return f"no time can be restored between {since} and the first backup after {found}"
+    if gap.last_commit:
+        return f"from {gap.last_commit.astimezone(UTC):%F %T} UTC until the next backup"
+    return f"between backup {gap.backup} and the next one"
 
 
 def with_last_commits(service: BackupService, found: Repository) -> Repository:
@@ -63,9 +63,9 @@ def with_last_commits(service: BackupService, found: Repository) -> Repository:
 
     A file's time may be much later than its last commit, as on a slow disk.
     """
-    periods = found.ranges[: -1 if found.health.complete and found.health.restorable else None]
+    periods = found.continuous_ranges[: -1 if found.health.complete and found.health.restorable else None]
     commits = {each.backups[-1].id: _last_commit(service, found, each.backups[-1]) for each in periods}
-    return replace(found, last_commits={**found.last_commits, **commits})
+    return replace(found, last_commits=commits)
 
 
 def _last_commit(service: BackupService, found: Repository, backup: Backup) -> datetime:

@@ -177,9 +177,12 @@ class Range:
     begin: datetime
     end: datetime
     backups: tuple[Backup, ...]
+    ends_with_commit: bool = False
 
     def __str__(self) -> str:
         begin = self.begin + timedelta(microseconds=999_999)  # round up: the printed second must be restorable
+        if self.ends_with_commit and self.end >= begin:  # a restore to the whole second would lack that commit
+            return f"{local_time(begin)} to {self.end.astimezone().isoformat(' ', 'microseconds')}"
         return f"{local_time(begin)} to {local_time(max(begin, self.end))}"
 
 
@@ -242,7 +245,8 @@ class Repository:
     histories: Mapping[int, History] = field(default_factory=dict)
     restores: tuple[Restore, ...] = ()  # the oldest first
     points: tuple[Point, ...] = ()
-    # By backup: the last commit that its restore reaches, if that is known and is not the present.
+    gaps: tuple[ArchiveGap, ...] = ()  # also in histories that a restore has abandoned
+    # By backup: the last commit that its restore reaches, if the WAL was read for that.
     last_commits: Mapping[str, datetime] = field(default_factory=dict)
     timeline: int = 1  # of the cluster that wrote last
     highest: int = 1  # no new timeline may get this number or a lower one
@@ -313,6 +317,31 @@ class Repository:
     @property
     def ranges(self) -> tuple[Range, ...]:
         """The restorable periods, the oldest first."""
+        found = self.continuous_ranges
+        for gap in self.gaps:
+            found = tuple(part for each in found for part in self._without_gap(each, gap))
+        return found
+
+    def _without_gap(self, period: Range, gap: ArchiveGap) -> Iterator[Range]:
+        """Yield the parts of a period before and after a recorded gap.
+
+        The files' times may lie within the gap, and a restore to before the gap makes the current history continuous.
+        """
+        ended = next((each.ended for each in self.backups if each.id == gap.backup), None)
+        last = max(filter(None, (ended, self.last_commits.get(gap.backup) or gap.last_commit)), default=None)
+        later = (*(each.ended for each in self.backups), *(each.at for each in self.restores))
+        resumes = min((each for each in later if each > gap.found_at), default=period.end)
+        if last is None or last >= period.end or resumes <= period.begin:
+            yield period
+            return
+        if period.begin <= last:
+            yield replace(period, end=last, ends_with_commit=True)
+        if resumes < period.end:
+            yield replace(period, begin=resumes)
+
+    @property
+    def continuous_ranges(self) -> tuple[Range, ...]:
+        """The period of each run of the current history's WAL that has a backup, the oldest first."""
         found, wal_runs = [], [*self._segment_runs()]
         for first, last in wal_runs:
             usable = tuple(
@@ -327,7 +356,7 @@ class Repository:
             if last == self.numbers(self.history)[-1] and current:
                 end = current if self.health.complete else max(end, current)
             begin = min(each.ended for each in usable)
-            found.append(Range(begin, max(end, begin), usable))
+            found.append(Range(begin, max(end, begin), usable, end == self.last_commits.get(usable[-1].id)))
         return tuple(found)
 
     def _segment_runs(self) -> Iterator[tuple[int, int]]:
@@ -385,7 +414,7 @@ def parse(lines: Iterable[str]) -> Repository:
         damaged=frozenset(texts["damaged"]),
         histories=histories,
         points=tuple(_parse_points(texts["points"])),
-        last_commits=dict(_last_commits(texts["gaps"], restores)),
+        gaps=tuple(_parse_gaps(texts["gaps"])),
         segment_bytes=size,
         health=parse_health(lines),
         restores=tuple(sorted(restores, key=lambda each: each.at)),
@@ -608,13 +637,10 @@ def _parse_points(lines: Sequence[str]) -> Iterator[Point]:
             yield Point(name, Lsn.parse(lsn), _parse_time(at), int(timeline))
 
 
-def _last_commits(gaps: Sequence[str], restores: Sequence[Restore]) -> Iterator[tuple[str, datetime]]:
-    """Yield the backup and the last commit before each gap, unless a later restore may have continued from there."""
-    for line in gaps:
+def _parse_gaps(lines: Sequence[str]) -> Iterator[ArchiveGap]:
+    for line in lines:
         with suppress(ValueError):
-            gap = ArchiveGap.parse(line)
-            if gap.last_commit and not any(each.at > gap.found_at for each in restores):
-                yield gap.backup, gap.last_commit
+            yield ArchiveGap.parse(line)
 
 
 def _parse_restores(lines: Sequence[str]) -> Iterator[Restore]:

@@ -116,6 +116,7 @@ HOST_SILENT = Alert("HaopHostSilent", "critical", 15, "The host {{ $labels.node 
 SOURCE_LOST = Alert(
     "HaopSourceLost", "critical", 15, "The machine that takes the writes does not answer, or has no primary"
 )
+ARCHIVE_GAP = Alert("HaopArchiveGap", "warning", 0, "The WAL archive has a gap", is_notice=True)
 TEST = Alert("HaopAlertTest", "info", 0, "A test of the alerts; nothing is wrong", expression="haop_alert_test == 1")
 OTHER = Alert("HaopFinding", "warning", _MINUTE, "There is a finding: {{ $labels.code }} {{ $labels.node }}")
 ALERTS = (
@@ -169,7 +170,7 @@ ALERTS = (
     Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive"),
     OTHER,
     TEST,
-    Alert("HaopArchiveGap", "warning", 0, "The WAL archive has a gap", is_notice=True),
+    ARCHIVE_GAP,
     Alert("HaopServiceEdited", "info", 0, "An edit of the adopted service has not reached PostgreSQL", is_notice=True),
     Alert(
         "HaopSettingsAltered",

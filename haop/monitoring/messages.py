@@ -10,6 +10,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed, elapsed_seconds, one_line, shortened
 from haop.monitoring.alerts import (
+    ARCHIVE_GAP,
     COMMITS_LOST,
     FAILOVER,
     HOST_SILENT,
@@ -36,6 +37,7 @@ _MOVE_APPLICATION = (
     "start that host; if it stays down, copy the application's folder to another host, and run there: haop join; "
     "docker compose up --detach"
 )
+_LOST_BY = {OTHER_DATA: "nothing that is in the backups", ARCHIVE_GAP: "restores to a time within the gap"}
 _TITLE, _LINE = 120, 400  # characters; some services refuse a long message
 
 Kind = Literal["failure", "warning", "success", "info"]  # the values of Apprise's NotifyType
@@ -165,7 +167,7 @@ def firing(cluster: str, alert: Alert, finding: Finding, seen: Observation, sinc
         "What": finding.message,
         "Why": _cause(seen, since) if alert is NO_PRIMARY else None,
         "Writes": writes_of(seen).text,
-        "Lost": _loss(seen, "nothing that is in the backups" if alert is OTHER_DATA else None),
+        "Lost": _loss(seen, _LOST_BY.get(alert)),
         "Do": "wait: this is a drill, which repairs its own fault" if drill else _remedy(finding),
         "More": f"haop explain {finding.code}",
     }

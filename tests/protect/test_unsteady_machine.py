@@ -73,12 +73,13 @@ def test_gap_is_announced_and_closed_and_the_period_before_it_ends_with_its_last
     before, _ = shop.haop("backup", "list", "--json")["ranges"]
     end = datetime.fromisoformat(before["end"])
     assert end >= last_commit  # haop commits, too
-    since = f"between {end.astimezone(UTC):%F %T} UTC"
+    since = f"from {end.astimezone(UTC):%F %T} UTC"
     wait_until(
         lambda: any(since in each["message"] for each in receiver.messages), deadline=60, waiting_for="a message"
     )
     assert len(re.findall(f"archive gap.*{since}", shop.haop("events"))) == 1
-    assert restored_orders(shop, "--to-time", before["end"]) == archived
+    printed_end = re.search("can be restored: .* to (.*)", shop.haop("backup", "list"))[1]
+    assert restored_orders(shop, "--to-time", printed_end) == archived
     assert restored_orders(shop, "--latest") == shop.orders()
     assert "backup-none" not in shop.problems(code=None)
 

@@ -294,9 +294,16 @@ def test_backups_that_do_not_reach_the_present_are_an_error(lines, codes):
 
 
 def test_period_before_a_gap_ends_with_its_recorded_commit_also_in_a_store():
-    commit = NOW + timedelta(hours=3, minutes=20)
+    commit = NOW + timedelta(hours=3, minutes=20, microseconds=98000)
     found = parse(listing(f"text gaps {seconds(6)} {CHANGES} 6 {commit:%Y-%m-%dT%H:%M:%S.%f}", "text gaps torn"))
     assert [each.end for each in found.ranges] == [commit, NOW + timedelta(hours=10)]
+    assert datetime.fromisoformat(str(found.ranges[0]).partition(" to ")[2]) == commit
+
+    # A restore to before the gap has made the history continuous, and the gap's times are in the abandoned one.
+    gap = f"text gaps {seconds(4)} {CHANGES} 6 {commit:%Y-%m-%dT%H:%M:%S.%f}"
+    restored = parse(listing(*segments(2, [5]), gap, f"text undone {seconds(3)} {seconds(5)} 1"))
+    first, second = restored.ranges
+    assert (first.end, second.begin) == (commit, NOW + timedelta(hours=5))
 
 
 @pytest.mark.parametrize(
