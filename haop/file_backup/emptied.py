@@ -23,6 +23,7 @@ class Contents:
     at: float = UNKNOWN  # just after the snapshot's end
     is_data: bool = False
     excluded: tuple[str, ...] = ()  # its paths that were not counted
+    left_in: str = ""  # the former destination that has the snapshot, after a change of the store
 
     @property
     def amount(self) -> str:

@@ -41,7 +41,9 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
         yield Finding(
             code="file-backup-failed",
             severity=Severity.WARNING,
-            message=f"{each.loss}; haop keeps the last snapshot with its files",
+            message=f"{each.loss}; only {each.left_in} has a snapshot with its files, so do not delete that"
+            if each.left_in
+            else f"{each.loss}; haop keeps the last snapshot with its files",
             hint=emptied_hint(each, where),
         )
     if now - max(status.taken_at, status.resumed_at) > 2 * interval + _GRACE_SECONDS:
@@ -71,9 +73,16 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
 def emptied_hint(lost: Contents, where: str = "") -> Hint:
     """Return how to get the files of an emptied mount, and how to end the warning. `where` precedes the command."""
     time = f'"{moment(lost.at)}"' if lost.at else "TIME"
-    return Hint(
+    restore = Hint(
         f"to get a copy of the files, in the application's folder {where or 'run: '}haop restore "
         f"--path {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
         "haop acknowledge",
         "restore",
+    )
+    if not lost.left_in:
+        return restore
+    return Hint(
+        f"put {lost.left_in} and its password back into haop.toml and .env, then: haop up; {restore}",
+        "up",
+        includes=[restore],
     )

@@ -95,7 +95,9 @@ def _resumed(status: Status, destination: str) -> Status:
     if status.taken_at and status.destination != destination:
         message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
         _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
-    anew = Status(destination=destination, images=status.images, emptied=status.emptied)
+    left = (replace(each, left_in=each.left_in or status.destination) for each in status.emptied)
+    held = tuple(replace(each, left_in="") if each.left_in == destination else each for each in left)
+    anew = Status(destination=destination, images=status.images, emptied=held)
     kept = status if status.destination == destination else anew
     if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
         kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")

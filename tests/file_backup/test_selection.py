@@ -17,7 +17,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.declared import PROJECT, DeclaredMount, DeclaredProject
 from haop.errors import HaopError, Refused
-from haop.file_backup import deployed, emptied, mount_table, mounts, selection, survey, task
+from haop.file_backup import deployed, emptied, findings, mount_table, mounts, selection, setup, survey, task
 from haop.file_backup.deployed import Container, Observed
 from haop.file_backup.emptied import Contents
 from haop.file_backup.jobs import FileRepository
@@ -286,3 +286,13 @@ def test_restore_puts_nothing_into_a_folder_that_has_become_pgdata(tmp_path):
 
     files = {str(each.relative_to(tmp_path)) for each in tmp_path.rglob("*") if each.is_file()}
     assert files == {"pgdb/PG_VERSION", "media/invoice.pdf"}
+
+
+def test_emptied_mount_names_the_former_store_that_has_its_files():
+    def message(status):
+        found = findings.assess(status, 3600, status.resumed_at, is_local=True)
+        return next(each.message for each in found if "uploads" in each.message)
+
+    moved = setup._resumed(Status(destination="s3://shop/old", emptied=(UPLOADS,)), "s3://shop/new")
+    assert "only s3://shop/old has" in message(moved)
+    assert "haop keeps the last snapshot" in message(setup._resumed(moved, "s3://shop/old"))
