@@ -15,7 +15,7 @@ from haop.drift.comparison import Drift
 from haop.drift.reading import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
 from haop.drift.records import BASELINE
 from haop.drift.rollback import Start
-from haop.errors import BadConfiguration, HaopError, Refused
+from haop.errors import BadConfiguration, HaopError, NoPrimary, Refused
 from haop.model.config.sections import SERVER_ENV
 from haop.model.status import ClusterStatus
 from haop.operations import desired_configuration, status
@@ -63,6 +63,33 @@ def up_with_edits(
     """
     if not cluster.deployment.manages_nodes:
         return cluster, start(cluster)
+    try:
+        return _up_with_edits(cluster, operator, start, is_agreed=is_agreed)
+    except HaopError as error:
+        if error.exit_code != Refused.exit_code:
+            with suppress(HaopError, OSError):  # the error then stays as it is
+                _name_lost_mount(cluster, error)
+        raise
+
+
+def _name_lost_mount(cluster: Cluster, error: HaopError) -> None:
+    """Begin the error with a lost mount that may keep a node down, and give it that finding's hint."""
+    applied = desired_configuration.applied_project(cluster.project.root)
+    if not (applied.is_applied and applied.spec.compose.volumes):
+        return
+    cluster = Cluster.of(applied)
+    observed = cluster.engine.observe()
+    if isinstance(error, NoPrimary) and not any(cluster.may_be_primary(node.name) for node in observed.nodes):
+        return  # no mount would change that
+    for finding in findings.of_containers(cluster, observed):
+        if finding.code == "mount-lost":
+            error.message, error.hint = f"{finding.message}: {error.message}", finding.hint
+            return
+
+
+def _up_with_edits(
+    cluster: Cluster, operator: Operator, start: Start, *, is_agreed: bool
+) -> tuple[Cluster, status.Assessment]:
     may_carry = is_agreed or (operator.can_answer and not operator.assumes_yes)
     if not (may_carry or cluster.project.spec.application.service):
         return cluster, start(cluster)

@@ -37,12 +37,12 @@ class DriftFeature(Feature):
                     BASELINE.write(project, found.baseline)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-        """Yield the notes about ALTER SYSTEM, and about the edits of an adopted service."""
+        """Yield the findings about ALTER SYSTEM, lost mounts, and the edits of an adopted service."""
         from haop.drift import findings
 
         yield from findings.of_alter_system(cluster, status)
-        if cluster.project.spec.application.service and cluster.project.is_applied:
-            yield from findings.of_service(cluster, status)
+        if cluster.project.is_applied:
+            yield from findings.of_containers(cluster, status)
 
 
 FEATURE = DriftFeature()

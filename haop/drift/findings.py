@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from haop.cluster import Cluster
-from haop.drift import alter_system
+from haop.drift import alter_system, lost_mounts
 from haop.drift.comparison import Drift
 from haop.drift.reading import DEFAULT_NETWORK
 from haop.model.finding import Finding, Severity
@@ -16,8 +16,11 @@ from haop.model.status import ClusterStatus
 
 if TYPE_CHECKING:
     from haop.drift.image import ServiceImage
+    from haop.drift.service import Service
 
-CODES = frozenset({"image-changed", "service-edited", "service-off-network", "settings-altered"})
+CODES = frozenset(
+    {"image-changed", "mount-deleted", "mount-lost", "service-edited", "service-off-network", "settings-altered"}
+)
 _CARRY = "haop up --carry-edits"
 
 
@@ -29,12 +32,22 @@ def of_alter_system(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding
         yield Finding(code="settings-altered", severity=Severity.INFO, node=status.primary.name, message=message)
 
 
-def of_service(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Yield the findings about the edits of the adopted service that have not reached PostgreSQL."""
-    from haop.drift import service  # noqa: PLC0415 - it imports Docker's library, which is slow
+def of_containers(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
+    """Yield the findings about lost mounts, and about the edits of an adopted service."""
+    found = None
+    if cluster.project.spec.application.service:
+        from haop.drift import service  # noqa: PLC0415 - it imports Docker's library, which is slow
 
-    if not (found := service.read(cluster, status)):
-        return
+        found = service.read(cluster, status)
+    yield from lost_mounts.findings(cluster, status, found)
+    if found:
+        yield from _of_service(cluster, status, found)
+
+
+def _of_service(cluster: Cluster, status: ClusterStatus, found: "Service") -> Iterator[Finding]:
+    """Yield the findings about the edits of the adopted service that have not reached PostgreSQL."""
+    from haop.drift import service  # noqa: PLC0415 - as above
+
     name, drifts, image = cluster.project.spec.application.service, found.drifts, found.edited_image
     if any(map(cuts_off, drifts)):
         yield Finding(

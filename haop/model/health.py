@@ -166,7 +166,7 @@ def _mounts_left_out(spec: ClusterSpec, status: ClusterStatus) -> Iterator[Findi
     source = "your service" if spec.application.service else "compose.volumes"
     command = "haop up --carry-edits --yes" if spec.application.service else "haop up --yes"
     for node in status.nodes:
-        if left_out := node.service.mounts_left_out:
+        if node.service.state is State.RUNNING and (left_out := node.service.mounts_left_out):
             message = (
                 f"{node.name} runs without the mount {', '.join(left_out)}, whose source was deleted or replaced; "
                 f"restore the source in place of Docker's empty folder, or remove the mount from {source}; "

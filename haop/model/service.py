@@ -164,7 +164,7 @@ class ServiceState:
     problem: Problem | None = None  # `remark` has the details
     has_failed: bool = False  # it was not stopped on purpose, and the runtime will not start it again
     is_restarting: bool = False  # the runtime will, after a pause
-    mounts_left_out: tuple[str, ...] = ()  # SOURCE:TARGET; it runs without them, because Docker could not make them
+    mounts_left_out: tuple[str, ...] = ()  # SOURCE:TARGET; its container lacks them, because Docker could not make them
 
 
 @dataclass(frozen=True, slots=True)

@@ -183,6 +183,9 @@ class _Up:
         A container that Docker keeps restarting counts as running, so an outdated one is replaced only then.
         """
         cluster = self._cluster
+        nodes = [node.name for node in cluster.project.spec.nodes if node.name in outdated]
+        if stranded := [name for name in nodes if cluster.runtime.state(name).needs_rebuild]:
+            outdated = self._replace(stranded, services)  # a rebuild runs in that container, and may need its mounts
         running = [node.name for node in cluster.project.spec.nodes if _has_state(cluster, node.name, State.RUNNING)]
         converge = partial(
             cluster.engine.converge,
@@ -197,16 +200,20 @@ class _Up:
             pass
         except HaopError as error:
             if failing := [] if isinstance(error, Refused) else _failing_nodes(cluster, outdated, error):
-                with claims.claim(cluster.project, failing):
-                    for name in failing:
-                        cluster.runtime.stop(name)
-                    outdated = cluster.runtime.create(services, self._progress.step)
+                outdated = self._replace(failing, services)
             elif not any(_has_state(cluster, name, State.STOPPED) for name in running):
                 raise
         else:
             if not any(_has_state(cluster, name, State.STOPPED) for name in running):
                 return done, outdated
         return converge(), outdated
+
+    def _replace(self, nodes: Sequence[str], services: Mapping[str, Service]) -> Sequence[str]:
+        """Stop these outdated nodes, and create them again. Return the services that are still outdated."""
+        with claims.claim(self._cluster.project, nodes):
+            for name in nodes:
+                self._cluster.runtime.stop(name)
+            return self._cluster.runtime.create(services, self._progress.step)
 
     def _can_serve_before_clones(self, new_nodes: Sequence[str]) -> bool:
         """Return whether an application may be waiting for the primary, and its commits would wait for no standby."""

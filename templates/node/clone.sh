@@ -31,7 +31,7 @@ make_clone() {
     follow "$side"
     if ! recover_to_consistency; then
         rm -rf "$side"
-        refuse "the base backup from $primary cannot be recovered (${result##*FATAL:  }); the copy was deleted"
+        refuse "the base backup from $primary cannot be recovered, so the copy was deleted: ${result##*FATAL:  }"
     fi
     flush "$side"
 }

@@ -560,6 +560,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "cluster/limits.py",
         "cluster/missing_resources.py",
         "operations/lost_state_directory.py",
+        "drift/lost_mounts.py",
         "endpoint/findings.py",
         "engines/patroni/cuts.py",
         "logical/findings.py",

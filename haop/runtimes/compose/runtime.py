@@ -464,6 +464,7 @@ class ComposeRuntime(Runtime):
         stopped = container_logs.stopped_state(state, image)
         if not is_node(self._spec, name):
             return stopped
+        stopped = replace(stopped, mounts_left_out=mounts.left_out(found["Config"]))
         for at, source in self._lost_mounts(found, state["Error"]).items() if stopped.has_failed else ():
             stopped = replace(stopped, remark=f"Docker cannot mount {source} at {at}")
         return self._stopped_state(name, replace(stopped, intruder=intruder), marker)
