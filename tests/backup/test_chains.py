@@ -1,6 +1,7 @@
 """Restores from incremental backups, also of a minor version whose incremental backups have stale visibility maps."""
 
 import subprocess
+from functools import partial
 
 import pytest
 
@@ -51,12 +52,17 @@ def counts(cluster):
     return by_index, sequential
 
 
+def is_all_visible(cluster):
+    query(cluster, "VACUUM (FREEZE, ANALYZE) public.ledger")
+    return query(cluster, "SELECT relallvisible = relpages FROM pg_class WHERE oid = 'public.ledger'::regclass")[0][0]
+
+
 def chain_with_deleted_rows(cluster):
     """Take a full and an incremental backup, between which 10 of 5,000 rows of a vacuumed table are deleted."""
     query(cluster, "DROP TABLE IF EXISTS public.ledger")
     query(cluster, "CREATE TABLE public.ledger (id int PRIMARY KEY) WITH (autovacuum_enabled = off)")
     query(cluster, "INSERT INTO public.ledger SELECT generate_series(1, 5000)")
-    query(cluster, "VACUUM (FREEZE, ANALYZE) public.ledger")
+    wait_until(partial(is_all_visible, cluster), deadline=60, pause=0.5, waiting_for="the standby's feedback")
     query(cluster, "CHECKPOINT")
     full = take_backup(cluster, full=True)
     query(cluster, "DELETE FROM public.ledger WHERE id % 500 = 0")
@@ -67,11 +73,9 @@ def chain_with_deleted_rows(cluster):
     return full, changes.id
 
 
-def running(postgres, bindir):
+def running(postgres, bindir, **parameters):
     with support.folder() as folder:
-        made = support.make_project(
-            folder / "shop", postgres=postgres, bindir=bindir, parameters={"full_page_writes": "off"}
-        )
+        made = support.make_project(folder / "shop", postgres=postgres, bindir=bindir, parameters=parameters)
         more = "times = []\naccept_same_disk = true"
         with support.running(with_repository(made, folder / "backups", more)) as cluster:
             yield cluster
@@ -82,12 +86,12 @@ def faulty():
     if not STALE_MAPS_BINDIR.is_dir():
         pytest.skip("PostgreSQL 17.10 is not on this machine (.ci/more-postgres installs it)")
     assert " 17.10" in subprocess.check_output((STALE_MAPS_BINDIR / "postgres", "--version"), text=True)
-    yield from running(17, STALE_MAPS_BINDIR)
+    yield from running(17, STALE_MAPS_BINDIR, full_page_writes="on")
 
 
 @pytest.fixture(scope="module")
 def mended():
-    yield from running(NEWEST, require_bindir(NEWEST))
+    yield from running(NEWEST, require_bindir(NEWEST), full_page_writes="off")
 
 
 def test_recipe_without_haop_revives_no_deleted_row(faulty, folder):
@@ -127,7 +131,7 @@ def test_maps_stay_only_if_one_run_of_a_mended_server_has_written_the_chain(mend
     mended.runtime.start(mended.services()["db1"])
     wait_until(lambda: mended.engine.observe().primary, deadline=60, waiting_for="the primary")
     await_archived(mended)
-    query(mended, "VACUUM (FREEZE) public.ledger")
+    wait_until(partial(is_all_visible, mended), deadline=60, pause=0.5, waiting_for="the standby's feedback")
     assert backup.take(mended, Quiet(), full=False).parent
     query(mended, "CHECKPOINT")
     query(mended, "DELETE FROM public.ledger WHERE id % 499 = 0")  # its WAL needs a page of the map
