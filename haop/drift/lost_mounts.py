@@ -74,9 +74,9 @@ def _way_out(spec: ClusterSpec, source: str, *, is_removed: bool, is_of_service:
     name = spec.application.service
     if is_removed:
         return Hint(f"{name} no longer has that mount; remove it from the nodes: haop up --carry-edits --yes", "up")
-    place, flag = (f"the service {name}", " --carry-edits") if is_of_service else ("haop.toml", "")
+    place, options = (f"the service {name}", "--carry-edits --yes") if is_of_service else ("haop.toml", "--yes")
     return Hint(
         f"put {source} back, in place of any empty folder, or remove the mount and the settings that need it from "
-        f"{place}; then: haop up{flag} --yes",
+        f"{place}; then: haop up {options}",
         "up",
     )
