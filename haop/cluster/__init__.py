@@ -65,7 +65,7 @@ class Cluster:
             )
         accounts = Accounts(project, secrets)
         if feature := project.spec.deployment.feature:
-            module = import_module(f"haop.{feature}.deployment")
+            module = import_module(f"{feature}.deployment")
             return cls(project, secrets, accounts, *module.runtime_and_engine(project, secrets, accounts))
         if project.spec.engine not in ENGINES:
             known = " or ".join(ENGINES)

@@ -24,6 +24,7 @@ from haop.model import authentication, settings
 from haop.model.authentication import MAX_RESPONSE_BYTES, StartupResponse, parse_startup_response, startup_message
 from haop.model.service import Endpoint
 from haop.model.status import FULL, NoAnswer
+from haop.system.files import PACKAGE
 
 # psycopg raises a connect_timeout below 2 s to 2 s (libpq's documentation, "connect_timeout").
 CONNECT_SECONDS = 2
@@ -386,4 +387,4 @@ def query(name: str) -> LiteralString:
     """Return the text of `haop/postgres/sql/NAME.sql`; of "FEATURE/NAME", that of `haop/FEATURE/sql/NAME.sql`."""
     folder, _, file = name.rpartition("/")
     # The file ships with the package, so its text is as trusted as a literal in this module.
-    return (Path(__file__).parents[1] / (folder or "postgres") / "sql" / f"{file}.sql").read_text(encoding="utf-8")
+    return ((PACKAGE / folder if folder else Path(__file__).parent) / "sql" / f"{file}.sql").read_text(encoding="utf-8")

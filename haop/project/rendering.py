@@ -9,7 +9,6 @@ import secrets
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from haop.features import sidecar_kinds
@@ -25,7 +24,7 @@ from haop.model.versions import SUPPORTED, VERSIONS
 from haop.project import Project, template_values
 from haop.project.names import ENDPOINT_CLIENT
 from haop.state import directory
-from haop.system.files import shipped
+from haop.system.files import PACKAGE, shipped
 
 if TYPE_CHECKING:
     from jinja2 import Environment
@@ -34,7 +33,7 @@ if TYPE_CHECKING:
 _LOCALE = "--locale=C.UTF-8"
 _BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
 _CHECKSUM = "\n# Checksum, which shows an edit: "
-_ROLES = Path(__file__).parents[1] / "postgres/sql/roles.sql"
+_ROLES = PACKAGE / "postgres/sql/roles.sql"
 
 
 def initdb_locale_options(postgres: int) -> str:

@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import quote, quote_plus
 
 from haop.postgres.log import ENGLISH
-from haop.system.files import shipped
+from haop.system.files import PACKAGE, shipped
 
 HIDDEN = "[hidden]"
 
@@ -152,8 +152,7 @@ def _forms(secret: str) -> Iterator[str]:
 @cache
 def _vocabulary() -> frozenset[str]:
     """Return the allowed words, read from the source so that a new message of haop needs no entry in a list."""
-    here = Path(__file__).parent
     scripts = (path for path in shipped("templates").rglob("*.sh*") if path.is_file())
-    files = [here / "words.txt", *here.parent.rglob("*.py"), *scripts]
-    files += [here.parent / "catalogue" / f"{name}.toml" for name in ("status", "doctor")]
+    files = [Path(__file__).with_name("words.txt"), *PACKAGE.rglob("*.py"), *scripts]
+    files += [PACKAGE / f"catalogue/{name}.toml" for name in ("status", "doctor")]
     return frozenset(word for path in files for word in re.findall("[a-z]+", path.read_text(encoding="utf-8").lower()))

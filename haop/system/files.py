@@ -12,6 +12,8 @@ from typing import IO
 
 from haop.errors import HaopError
 
+PACKAGE = Path(__file__).parents[1]  # the folder of haop's code
+
 _APPEND_FLAGS = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _CHUNK = 2**17
 _MAX_BYTES = 2**24
@@ -164,8 +166,8 @@ def _end(block: bytes, at: int) -> int:
 
 def shipped(folder: str) -> Path:
     """Return the path of a data folder of the installed package, or of the checkout of an editable installation."""
-    inside = Path(__file__).parents[1] / folder
-    return inside if inside.is_dir() else Path(__file__).parents[2] / folder
+    inside = PACKAGE / folder
+    return inside if inside.is_dir() else PACKAGE.parent / folder
 
 
 def template_sources(*templates: str) -> list[Path]:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from haop.system.files import shipped
+from haop.system.files import PACKAGE, shipped
 
 ARCHIVE = "haop.zip"  # beside the secrets of each service that runs haop's code
 _SEAL_BYTES = 64  # the zip file's comment, with which it ends
@@ -59,7 +59,7 @@ def _seal(body: bytes) -> bytes:
 
 def _files() -> Iterator[tuple[str, bytes]]:
     """Yield the files by their paths in a wheel; a checkout has two of its folders beside the package."""
-    roots = {"haop": Path(__file__).parents[1], **{f"haop/{name}": shipped(name) for name in ("templates", "compose")}}
+    roots = {"haop": PACKAGE, **{f"haop/{name}": shipped(name) for name in ("templates", "compose")}}
     paths = {name: path for top, root in roots.items() for name, path in _below(str(root), top)}
     for name, path in sorted(paths.items()):
         with io.FileIO(path) as file:

@@ -150,10 +150,9 @@ def _url_file(cluster: Cluster) -> Path:
 
 def _environment(cluster: Cluster) -> Mapping[str, str]:
     """The application's environment. It has no secrets, and keeps Python from writing into the installation."""
-    installation = Path(__file__).parents[2]
     return {
         "DATABASE_URL_FILE": str(_url_file(cluster)),
-        "PYTHONPATH": str(installation),
+        "PYTHONPATH": str(files.PACKAGE.parent),
         "PYTHONDONTWRITEBYTECODE": "1",
     }
 
