@@ -1,4 +1,4 @@
-"""Generates docs/adopt-codes.md from haop/catalogue/adoption.toml and haop/adoption/service_keys.py.
+"""Generates docs/adopt-codes.md from haop/model/catalogue/adoption.toml and haop/adoption/service_keys.py.
 
 Run it after a change there: .venv/bin/python docs/adoption_codes.py
 """
@@ -6,16 +6,16 @@ Run it after a change there: .venv/bin/python docs/adoption_codes.py
 import sys
 from pathlib import Path
 
-from haop import catalogue
 from haop.adoption.service_keys import KEYS, KeyHandling
-from haop.catalogue.explanations import ADOPTION_PAGE, note_text
+from haop.model import catalogue
+from haop.model.catalogue.explanations import ADOPTION_PAGE, note_text
 
 PAGE = Path(__file__).with_name(ADOPTION_PAGE)
 
 HEAD = """\
 # Codes of haop adopt
 
-<!-- Written by docs/adoption_codes.py. Do not edit: change haop/catalogue/adoption.toml, then run it again. -->
+<!-- Written by docs/adoption_codes.py. Do not edit: change haop/model/catalogue/adoption.toml, then run it again. -->
 
 [haop adopt](adopt.md) turns an existing PostgreSQL container into a cluster. This page lists every code in its plan and
 its `--json` output.

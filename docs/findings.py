@@ -1,4 +1,4 @@
-"""Generates docs/troubleshooting.md from haop/catalogue/.
+"""Generates docs/troubleshooting.md from haop/model/catalogue/.
 
 Run it after a change there: .venv/bin/python docs/findings.py
 """
@@ -7,15 +7,15 @@ import sys
 from itertools import groupby
 from pathlib import Path
 
-from haop import catalogue
-from haop.catalogue.explanations import DOCTOR, FINDINGS_PAGE, STATUS, explanations
+from haop.model import catalogue
+from haop.model.catalogue.explanations import DOCTOR, FINDINGS_PAGE, STATUS, explanations
 
 PAGE = Path(__file__).with_name(FINDINGS_PAGE)
 
 HEAD = """\
 # Findings
 
-<!-- Written by docs/findings.py. Do not edit: change haop/catalogue/, then run it again. -->
+<!-- Written by docs/findings.py. Do not edit: change haop/model/catalogue/, then run it again. -->
 
 A finding is a problem that `haop status` or `haop doctor` reports. `haop explain CODE` prints its section of this page.
 

@@ -1,13 +1,13 @@
-"""A check of `haop doctor`, and its result. `haop.catalogue` has its title and its reason."""
+"""A check of `haop doctor`, and its result. `haop.model.catalogue` has its title and its reason."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TypeAlias
 
-from haop import catalogue
 from haop.cluster import unmanaged_hints
 from haop.doctor.facts import Facts
+from haop.model import catalogue
 from haop.model.finding import Finding, Gap, Severity
 
 Results: TypeAlias = Iterable[Finding | Gap]

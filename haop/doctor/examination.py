@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from haop import catalogue
 from haop.doctor import fixes
 from haop.doctor.check import Check, CheckOutcome, Diagnosis, Group
 from haop.doctor.checks.cluster import CLUSTER
@@ -20,6 +19,7 @@ from haop.doctor.facts import Facts
 from haop.doctor.fixes import Fix
 from haop.doctor.gather import gather
 from haop.errors import HaopError
+from haop.model import catalogue
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health

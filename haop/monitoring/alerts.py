@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 
-from haop import catalogue
+from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 
 _MINUTE = 60

@@ -6,7 +6,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from haop import catalogue
+from haop.model import catalogue
 from haop.model.finding import Finding
 from haop.project import Project, guard_hold, planned_work
 from haop.project.planned_work import PROMOTE, STACK_STOPPED

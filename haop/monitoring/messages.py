@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
 
-from haop import catalogue
+from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed, elapsed_seconds, one_line, shortened

@@ -16,10 +16,10 @@ import psycopg
 
 from haop.backup import commands as backup
 from haop.backup.repository import Health
-from haop.catalogue import inhibition
 from haop.cluster import Cluster, certificate_expiry, hazards
 from haop.engines import blindness
 from haop.errors import HaopError
+from haop.model.catalogue import inhibition
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import NOT_EXAMINED, Finding, Severity, not_examined
 from haop.model.health import assess, commits_wait, health

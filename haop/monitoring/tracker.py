@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Any, TypeAlias
 
-from haop import catalogue
+from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.monitoring import incident, messages

@@ -9,8 +9,6 @@ from datetime import datetime
 from functools import partial
 from typing import TypeAlias
 
-from haop import catalogue
-from haop.catalogue import inhibition
 from haop.cluster import (
     Cluster,
     access,
@@ -25,7 +23,8 @@ from haop.cluster.feature import Feature, features
 from haop.engines import blindness
 from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
-from haop.model import external_files
+from haop.model import catalogue, external_files
+from haop.model.catalogue import inhibition
 from haop.model.docker_resource import DockerResource
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health

@@ -154,5 +154,5 @@ def _vocabulary() -> frozenset[str]:
     """Return the allowed words, read from the source so that a new message of haop needs no entry in a list."""
     scripts = (path for path in shipped("templates").rglob("*.sh*") if path.is_file())
     files = [Path(__file__).with_name("words.txt"), *PACKAGE.rglob("*.py"), *scripts]
-    files += [PACKAGE / f"catalogue/{name}.toml" for name in ("status", "doctor")]
+    files += [PACKAGE / f"model/catalogue/{name}.toml" for name in ("status", "doctor")]
     return frozenset(word for path in files for word in re.findall("[a-z]+", path.read_text(encoding="utf-8").lower()))

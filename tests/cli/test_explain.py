@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from haop.catalogue import explanations
 from haop.cli.app import app
+from haop.model.catalogue import explanations
 
 pytestmark = pytest.mark.quick
 

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop import catalogue
 from haop.adoption import adopt, lost_folder, plan, summary
 from haop.adoption.facts import Remark
 from haop.adoption.rules import Choices, DumpChoices, build_plan
@@ -16,6 +15,7 @@ from haop.application.override import Override
 from haop.cli.output import adopt as results
 from haop.cli.output.cluster import connection_lines
 from haop.errors import HaopError
+from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.wrapping import wrap

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import haop
-from haop import catalogue
+from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.monitoring import alerts
 

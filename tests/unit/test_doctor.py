@@ -11,7 +11,6 @@ import psycopg
 import pytest
 from rich.console import Console
 
-from haop import catalogue
 from haop.backup.config import Archive
 from haop.cli.output import doctor, show
 from haop.doctor import fixes
@@ -21,6 +20,7 @@ from haop.doctor.checks.hazards import HAZARDS
 from haop.doctor.checks.unreplicated import UNREPLICATED
 from haop.doctor.examination import REGISTRY, judge
 from haop.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
+from haop.model import catalogue
 from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import Durability, NodeSpec

@@ -5,9 +5,9 @@ from typing import get_args
 
 import pytest
 
-from haop import catalogue
-from haop.catalogue import inhibition
 from haop.cluster import stopped_services
+from haop.model import catalogue
+from haop.model.catalogue import inhibition
 from haop.model.config.deployment import COMPOSE
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Command, Hint, only_up

@@ -33,8 +33,8 @@ def explain(
       haop explain start-here
       haop explain
     """
-    from haop.catalogue.explanations import explain, explanations
     from haop.cli.output import explain as results
+    from haop.model.catalogue.explanations import explain, explanations
 
     show(results.sections(explain(" ".join(code))) if code else results.index(explanations()), as_json)
 

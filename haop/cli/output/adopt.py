@@ -6,7 +6,6 @@ from math import ceil
 from pathlib import Path
 from typing import Any
 
-from haop import catalogue
 from haop.adoption import memory
 from haop.adoption.facts import AdoptionPlan, Remark
 from haop.adoption.repair import RepairPlan
@@ -15,6 +14,7 @@ from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cli.output import Result
+from haop.model import catalogue
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import with_folder
 from haop.model.text import elapsed_seconds

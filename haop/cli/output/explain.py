@@ -6,8 +6,8 @@ from itertools import groupby
 
 import typer
 
-from haop.catalogue.explanations import Explanation
 from haop.cli.output import Result, verbatim
+from haop.model.catalogue.explanations import Explanation
 from haop.model.wrapping import wrap
 
 

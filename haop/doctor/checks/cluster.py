@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from haop import catalogue
 from haop.doctor.check import Check, Group, Results
 from haop.doctor.facts import Facts
+from haop.model import catalogue
 from haop.model.finding import NOT_EXAMINED, Finding, Gap
 from haop.model.health import checksums_hint
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from haop import catalogue
-from haop.catalogue import Entry
+from haop.model import catalogue
+from haop.model.catalogue import Entry
 from haop.model.finding import Finding, Severity
 from haop.model.hint import commands_of
 

@@ -6,8 +6,8 @@ import textwrap
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from haop import catalogue
 from haop.errors import Refused
+from haop.model import catalogue
 from haop.model.wrapping import wrap
 
 FINDINGS_PAGE, ADOPTION_PAGE = "troubleshooting.md", "adopt-codes.md"
