@@ -15,8 +15,8 @@ import psutil
 from benchmarks.timing import HAOP, succeeds
 from haop.backup.recovery import discard_staged_data
 from haop.backup.service import BackupService
+from haop.clients.postgres.binaries import installation
 from haop.cluster import Cluster
-from haop.postgres.binaries import installation
 from haop.runtimes.base import RESTORED
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until

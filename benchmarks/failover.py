@@ -41,8 +41,8 @@ from benchmarks.haop_side import MAJOR, haop_side
 from benchmarks.peer_pgaf import pgaf_side
 from benchmarks.peers import patroni_side, repmgr_side
 from benchmarks.side import Side
+from haop.clients.postgres.binaries import installation
 from haop.errors import HaopError, Refused
-from haop.postgres.binaries import installation
 from tests import support
 
 CELLS = ("switchover", "kill", "hang", "cut")

@@ -11,7 +11,7 @@ import psutil
 from benchmarks.figures import TABLES, Cell, markdown, record
 from benchmarks.gaps import ClientFigures
 from benchmarks.haop_side import MAJOR
-from haop.postgres.binaries import installation
+from haop.clients.postgres.binaries import installation
 from haop.system import programs
 
 

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 from psycopg.conninfo import make_conninfo
 
 from benchmarks.clients import ACKNOWLEDGED
+from haop.clients.postgres.connection import Login
 from haop.errors import DeadlineExceeded
 from haop.model.service import Endpoint
-from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 
 WRITER, READER, READER_OF_STANDBYS, KEPT, NEW = "writer", "reader, any", "reader, prefer-standby", "kept", "new"

@@ -19,9 +19,9 @@ from typing import Any, NamedTuple
 
 import psutil
 
+from haop.clients.postgres.connection import Login
 from haop.errors import CommandFailed, Refused
 from haop.model.service import Endpoint
-from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 from tests import support
 

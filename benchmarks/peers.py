@@ -9,8 +9,8 @@ from pathlib import Path
 from benchmarks.peer_patroni import PatroniPeer, is_complete, patroni_cluster, running_agent
 from benchmarks.peer_repmgr import RepmgrPeer, repmgr_cluster
 from benchmarks.side import APPLICATION, Peer, make_application, package_version
+from haop.clients.postgres.connection import Login, connected
 from haop.errors import ConnectionFailed
-from haop.postgres.connection import Login, connected
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 

@@ -2,9 +2,9 @@
 
 import os
 
+from haop.clients.postgres.binaries import installation
+from haop.clients.postgres.connection import Login
 from haop.model.service import Endpoint
-from haop.postgres.binaries import installation
-from haop.postgres.connection import Login
 from haop.system.programs import run
 
 

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 import psutil
 from psycopg import sql
 
+from haop.clients.postgres.connection import Login, connected
 from haop.errors import CommandFailed, ConnectionFailed
 from haop.model.service import Endpoint
-from haop.postgres.connection import Login, connected
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 

@@ -20,9 +20,9 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
-from haop.docker import clients
+from haop.clients.docker import clients
+from haop.clients.postgres.binaries import installation
 from haop.errors import HaopError
-from haop.postgres.binaries import installation
 from haop.system import priority
 from haop.system.clock import TIME_SCALE
 from tests import support

@@ -17,6 +17,8 @@ import pytest
 from psycopg.sql import Literal
 
 from haop.agent import maintenance
+from haop.clients.postgres.binaries import installation, installations
+from haop.clients.postgres.connection import Login, connected
 from haop.cluster import Cluster
 from haop.engines.base import Promotion, ignore_event
 from haop.engines.streaming.engine import StreamingEngine
@@ -30,8 +32,6 @@ from haop.model.promotion import AcceptedLoss
 from haop.operations import status
 from haop.operations.init import InitOptions, initialise
 from haop.operations.up import up
-from haop.postgres.binaries import installation, installations
-from haop.postgres.connection import Login, connected
 from haop.project import load
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.hosts.runtime import HostsRuntime
@@ -112,7 +112,7 @@ def compose_images() -> set[str]:
     Raises:
         Refused: Docker or Compose is unavailable.
     """
-    from haop.docker import compose, engine
+    from haop.clients.docker import compose, engine
 
     client = engine.connect()
     compose.check_version()

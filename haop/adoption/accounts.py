@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 
 from haop.adoption.facts import OldServer
 from haop.application.adoption_record import Account
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import query
 from haop.cluster import Cluster
 from haop.model.authentication import ADMIN
-from haop.postgres import roles
-from haop.postgres.connection import query
 
 
 def script(

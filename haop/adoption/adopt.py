@@ -28,8 +28,9 @@ from haop.adoption.facts import AdoptionPlan
 from haop.adoption.outage import AdoptionOutage
 from haop.application import adoption_record, compose_project, database_image, override_file, override_refresh
 from haop.application.adoption_record import AdoptionRecord
+from haop.clients.docker.containers import Containers
+from haop.clients.postgres.connection import query
 from haop.cluster import Cluster, row_counters
-from haop.docker.containers import Containers
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
@@ -39,7 +40,6 @@ from haop.model.service import State
 from haop.operations import placement, status, up
 from haop.operations.apply import apply
 from haop.operations.init import write_project
-from haop.postgres.connection import query
 from haop.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
 from haop.project.audit import audited
 from haop.project.placement import PlacementFailed

@@ -12,12 +12,12 @@ from haop.adoption.container import connect_client
 from haop.adoption.facts import OldContainer
 from haop.application import database_service
 from haop.application.adoption_record import AdoptionRecord
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import BoundedConnection, query
 from haop.cluster import Cluster, sessions
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.operations import status, up
-from haop.postgres import roles
-from haop.postgres.connection import BoundedConnection, query
 from haop.project.audit import audited
 from haop.state.core import replacement
 from haop.system.progress import Progress

@@ -17,15 +17,22 @@ from haop.adoption.service_keys import READ_VARIABLES
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
-from haop.docker import listing, registry, selinux, swarm, temporary
-from haop.docker.containers import ADOPTED_SERVICE_OF, IDENTITY
-from haop.docker.engine import connect, podman_version, require_capable, run_inside, stop_container, translate_errors
-from haop.docker.files import packed
-from haop.docker.volumes import exists, readers, servers, users, writers
+from haop.clients.docker import listing, registry, selinux, swarm, temporary
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF, IDENTITY
+from haop.clients.docker.engine import (
+    connect,
+    podman_version,
+    require_capable,
+    run_inside,
+    stop_container,
+    translate_errors,
+)
+from haop.clients.docker.files import packed
+from haop.clients.docker.volumes import exists, readers, servers, users, writers
+from haop.clients.postgres.connection import Login, query
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.settings import libpq_options, superuser_settings
-from haop.postgres.connection import Login, query
 from haop.runtimes import work
 from haop.system.files import shipped
 from haop.system.progress import Work

@@ -7,11 +7,11 @@ from typing import Any
 from haop.application import compose_project, without_override
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord, Mount
 from haop.application.override import Override
+from haop.clients.docker import temporary
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
+from haop.clients.docker.volumes import exists
 from haop.cluster import Cluster
-from haop.docker import temporary
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
-from haop.docker.volumes import exists
 from haop.errors import CommandFailed, Refused
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image

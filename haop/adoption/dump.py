@@ -11,16 +11,16 @@ from pathlib import PurePosixPath
 
 from haop.adoption.facts import OldContainer, OldServer, Remark
 from haop.application.adoption_record import AdoptedVolume
-from haop.docker import selinux
-from haop.docker.containers import Containers
-from haop.docker.helpers import run_isolated
+from haop.clients.docker import selinux
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.helpers import run_isolated
+from haop.clients.postgres.connection import query
 from haop.errors import Refused
 from haop.model import settings as session
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
 from haop.operations.init import newest_image
-from haop.postgres.connection import query
 from haop.project import rendering
 from haop.runtimes.compose.preflight import pull_missing
 from haop.runtimes.jobs import RunningJob, StepFailed, values

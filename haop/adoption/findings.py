@@ -13,9 +13,9 @@ from haop.adoption import placeholder_volume, renamed_service
 from haop.application import override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.clients.docker import listing
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.cluster import Cluster, adopted_volume
-from haop.docker import listing
-from haop.docker.containers import ADOPTED_SERVICE_OF
 from haop.endpoint.config import PrimaryEndpoint
 from haop.guard import application_stack, process
 from haop.model.finding import Finding, Severity

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from haop.adoption.container import connect_client
 from haop.adoption.facts import AdoptionPlan, OldContainer, Remark
-from haop.docker import kernel
+from haop.clients.docker import kernel
 from haop.model.config.spec import ClusterSpec
 from haop.operations import sizing
 

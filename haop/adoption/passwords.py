@@ -17,6 +17,8 @@ from haop.adoption.container import connect_client
 from haop.adoption.records import AGREED_PASSWORDS, RESTORED_VERIFIERS
 from haop.application import compose_project, logins
 from haop.application.adoption_record import AdoptionRecord
+from haop.clients.postgres import replication, roles
+from haop.clients.postgres.connection import BoundedConnection, connected
 from haop.cluster import Cluster, sessions
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import ConnectionFailed, HaopError
@@ -24,8 +26,6 @@ from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
 from haop.operations.apply import save_edits
-from haop.postgres import replication, roles
-from haop.postgres.connection import BoundedConnection, connected
 from haop.project import ENV, Edit, env_file, retired_passwords
 from haop.project.audit import record
 from haop.state.core import replacement

@@ -18,15 +18,15 @@ from haop.adoption.facts import Additions, AdoptionPlan, OldContainer, OldServer
 from haop.adoption.unfinished import outdated_folder
 from haop.application import adoption_record, compose_project, database_image, gitignore, logins, start_command
 from haop.application.adoption_record import AdoptionRecord, Dump
-from haop.docker.compose import check_version
-from haop.docker.containers import Containers
-from haop.docker.volumes import exists
+from haop.clients.docker.compose import check_version
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.volumes import exists
+from haop.clients.postgres import roles
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.operations import init
 from haop.operations.init import check_config, free_ports, name_from
-from haop.postgres import roles
 from haop.project import CONFIG, adopted_projects, env_file, load, location, rendering
 from haop.runtimes.compose import spare_ports
 from haop.runtimes.local.processes import port_holder

@@ -9,7 +9,7 @@ from haop.adoption import service_keys
 from haop.adoption.facts import OldContainer, OldDatabase, OldServer, Remark
 from haop.adoption.service_keys import KeyHandling
 from haop.application.adoption_record import AdoptedVolume
-from haop.docker import swarm
+from haop.clients.docker import swarm
 from haop.model.config.databases import SQL_NAME
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.hint import Hint, sql_for_each, tablespace_removal

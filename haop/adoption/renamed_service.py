@@ -17,10 +17,10 @@ from haop.application import (
 )
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.clients.docker import listing
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
+from haop.clients.docker.engine import translate_errors
 from haop.cluster import Cluster
-from haop.docker import listing
-from haop.docker.containers import ADOPTED_SERVICE_OF
-from haop.docker.engine import translate_errors
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import CommandFailed
 from haop.operations.apply import save_edits

@@ -9,8 +9,8 @@ from haop.adoption.container import connect_client
 from haop.application import compose_project, database_service, override_file, override_record
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.clients.docker.containers import ADOPTED, ADOPTED_SERVICE_OF
 from haop.cluster import Cluster
-from haop.docker.containers import ADOPTED, ADOPTED_SERVICE_OF
 from haop.endpoint import adopted_service
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT

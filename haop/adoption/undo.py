@@ -19,6 +19,7 @@ from haop.application import compose_project, database_service, override_file, o
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.repository import local_time
+from haop.clients.postgres.roles import READER
 from haop.cluster import Cluster, row_counters
 from haop.engines.base import ignore_event
 from haop.errors import CommandFailed, HaopError, Refused
@@ -26,7 +27,6 @@ from haop.model.authentication import ADMIN
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.operations import down, outage, switchover, up
-from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, Project, applied, guard_hold
 from haop.project.audit import audited
 from haop.state.core import pairing

@@ -13,10 +13,11 @@ from pathlib import PurePosixPath
 
 from haop.application import database_service, override_text, trial_container
 from haop.application.adoption_record import AdoptionRecord
+from haop.clients.docker import helpers, libpq, temporary
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.files import packed
+from haop.clients.postgres.connection import Login
 from haop.cluster import Cluster
-from haop.docker import helpers, libpq, temporary
-from haop.docker.containers import Containers
-from haop.docker.files import packed
 from haop.endpoint import running
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint
 from haop.errors import DeadlineExceeded, HaopError
@@ -24,7 +25,6 @@ from haop.model.config.endpoint import PRIMARY_NAME
 from haop.model.config.sections import OWN_PARAMETERS
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.text import one_line, shortened
-from haop.postgres.connection import Login
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from haop.docker.compose import reason_without_values, with_usable_builder
+from haop.clients.docker.compose import reason_without_values, with_usable_builder
 from haop.errors import CommandFailed
 from haop.system import state_file
 from haop.system.programs import run

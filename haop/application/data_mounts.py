@@ -14,8 +14,8 @@ from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredPr
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 
 SERVICE = "com.docker.compose.service"
 _SOCKETS = ("/run/postgresql", "/var/run/postgresql")

@@ -6,7 +6,7 @@ from pathlib import Path
 from haop.application import compose_project, override_file, without_override
 from haop.application.override import Override
 from haop.application.records import DECLARED_IMAGE, DeclaredImage
-from haop.docker.registry import tag_of
+from haop.clients.docker.registry import tag_of
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.project import Project, applied, locks
 

@@ -12,8 +12,8 @@ from haop.application import (
 )
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.clients.docker import port_errors
 from haop.cluster import Cluster
-from haop.docker import port_errors
 from haop.endpoint import adopted_service
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT

@@ -15,7 +15,7 @@ from typing import Any, Self
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.application.path_origins import PathOrigins
-from haop.docker.containers import ADOPTED_SERVICE_OF
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.errors import CommandFailed
 
 PROJECT = "${COMPOSE_PROJECT_NAME}"

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from haop.docker import engine
-from haop.docker.containers import Containers
-from haop.docker.images import name_of
+from haop.clients.docker import engine
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.images import name_of
 from haop.model.application_report import Image
 
 # A new version may differ only in these. Labels do not count: Compose writes its project's name into them.

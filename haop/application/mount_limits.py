@@ -14,8 +14,8 @@ from haop.application import declared
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.omissions import Omission
-from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.engine import translate_errors
 from haop.model.config.spec import ClusterSpec
 from haop.project.location import adopted_projects
 from haop.state import directory

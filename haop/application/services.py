@@ -12,8 +12,8 @@ from haop.application import compose_project, override_file, start_command
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.application.override_record import override_of
-from haop.docker import other_project
-from haop.docker.other_project import Container
+from haop.clients.docker import other_project
+from haop.clients.docker.other_project import Container
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.hint import Hint
 from haop.project import Project

@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from haop.application.override_record import override_of
 from haop.application.records import STOPPED_APPLICATION, StoppedContainers
-from haop.docker import other_project
-from haop.docker.other_project import Container, OtherProject, stop_order
+from haop.clients.docker import other_project
+from haop.clients.docker.other_project import Container, OtherProject, stop_order
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.project import Project
 from haop.system.tolerance import tolerated

@@ -8,11 +8,11 @@ from functools import partial
 from haop.backup import commands, folder
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.service import BackupService, concise_errors, started
+from haop.clients.postgres import replication
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.postgres import replication
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until

@@ -10,6 +10,8 @@ from haop.backup import repository, sequences
 from haop.backup.choice import Target, find_route
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.cluster.feature import prepare_replacement
 from haop.engines.base import Restorable
@@ -20,8 +22,6 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.operations import declared, outage, status, up, up_steps
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import guard_hold
 from haop.project.audit import audited
 from haop.state.core import pairing, replacement

@@ -9,12 +9,12 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 
 from haop.agent import maintenance
+from haop.clients.postgres.connection import BoundedConnection, connected, query
 from haop.cluster import Cluster
 from haop.engines.base import Upgradable
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Endpoint, Job
 from haop.model.text import one_line
-from haop.postgres.connection import BoundedConnection, connected, query
 from haop.project import rendering
 from haop.system.progress import Progress
 

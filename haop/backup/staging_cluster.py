@@ -17,6 +17,7 @@ from haop.backup.records import FETCHED_BACKUPS
 from haop.backup.recovery import Recovery
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
+from haop.clients.postgres.connection import connected, query
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.config.container import NODE, image_name
@@ -25,7 +26,6 @@ from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
 from haop.operations import down, init, placement, render
 from haop.operations.apply import apply
 from haop.operations.init import InitOptions
-from haop.postgres.connection import connected, query
 from haop.project import CONFIG, ENV, env_file, rendering, toml_text
 from haop.state.core.runtimes import SERVICE_SECRETS
 from haop.system.clock import SYSTEM_CLOCK

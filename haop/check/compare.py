@@ -21,11 +21,18 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import class_row
 
 from haop.check.results import Answer, Contents, NotRead, Reading, TableName, Unreadable
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import (
+    ANSWER_SECONDS,
+    BoundedConnection,
+    Login,
+    error_summary,
+    open_connection,
+    query,
+)
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.postgres import replication
-from haop.postgres.connection import ANSWER_SECONDS, BoundedConnection, Login, error_summary, open_connection, query
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.waiting import wait_until
 

@@ -9,11 +9,11 @@ import psycopg
 from psycopg.rows import dict_row
 
 from haop.check.results import RoleFacts
+from haop.clients.postgres import examine, replication
+from haop.clients.postgres.connection import BoundedConnection, Login, connected, error_summary, query
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.diagnosis import HbaRule
 from haop.model.service import Endpoint
-from haop.postgres import examine, replication
-from haop.postgres.connection import BoundedConnection, Login, connected, error_summary, query
 from haop.system.progress import Work
 from haop.system.waiting import wait_until
 

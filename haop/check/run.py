@@ -9,6 +9,8 @@ from haop.agent import maintenance
 from haop.check import application, damage, queries, repair
 from haop.check.compare import TableComparison
 from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, Unreadable, judge_role, judge_tables
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import Login, Unanswered, connected
 from haop.cluster import Cluster, access
 from haop.errors import ConnectionFailed, HaopError, NoPrimary, Refused
 from haop.model.config.table import did_you_mean
@@ -17,8 +19,6 @@ from haop.model.hint import Hint
 from haop.model.status import NoAnswer, Reachable, Unreachable, no_primary_error
 from haop.operations import status as status_operation
 from haop.operations.status import Assessment
-from haop.postgres import roles
-from haop.postgres.connection import Login, Unanswered, connected
 from haop.project.audit import record
 from haop.system.progress import Progress
 

@@ -14,7 +14,7 @@ import typer
 from haop import __version__
 from haop.cli import habits, json_output, opening, screen, terminal, values
 from haop.cli.help import HabitGroup
-from haop.docker import clients
+from haop.clients.docker import clients
 from haop.errors import HaopError
 
 EPILOG = """Exit codes:

@@ -238,7 +238,7 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
     if project.is_state_directory_inaccessible and (
         changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD
     ):
-        from haop.docker import engine
+        from haop.clients.docker import engine
 
         engine.connect().close()  # the usual cause is that this user may not use Docker
         raise Refused(

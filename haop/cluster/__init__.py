@@ -11,6 +11,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import TypeAlias
 
+from haop.clients.postgres.accounts import Accounts
+from haop.clients.postgres.connection import BoundedConnection
 from haop.engines.base import Engine
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.deployment import COMPOSE, HOSTS, Deployment
@@ -20,8 +22,6 @@ from haop.model.config.spec import node_image
 from haop.model.config.table import did_you_mean
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service
-from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection
 from haop.project import CONFIG, ENV, Edit, Project, Secrets, loading
 from haop.runtimes.base import Runtime
 

@@ -3,13 +3,13 @@
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import Unanswered, query
 from haop.cluster import Cluster, unmanaged_hints
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.status import ClusterStatus
-from haop.postgres import roles
-from haop.postgres.connection import Unanswered, query
 from haop.project import retired_passwords
 
 # Findings that mean an outage for the application; all finding codes of this module.

@@ -34,7 +34,7 @@ def missing(cluster: Cluster, status: ClusterStatus) -> str | None:
     if spec.hosts or any(node.service.state is not State.ABSENT for node in status.nodes):
         return None
     for node, volume in spec.application.volumes.items():
-        from haop.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         if not volumes.exists(cluster.runtime.containers(node).client, volume):
             return node
@@ -43,7 +43,7 @@ def missing(cluster: Cluster, status: ClusterStatus) -> str | None:
 
 def create_missing(cluster: Cluster, *others: str) -> None:
     """Create the adopted volume and the `others` (volumes or folders) empty, if this machine lacks them."""
-    from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     spec = cluster.project.spec
     docker = cluster.runtime.containers(spec.nodes[0].name)
@@ -100,7 +100,7 @@ def relabel(cluster: Cluster) -> None:
     """
     spec = cluster.project.spec
     for node, volume in spec.application.volumes.items():
-        from haop.docker import selinux  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import selinux  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         with tolerated(f"SELinux may keep {node} from its data"):
             selinux.share(cluster.runtime.containers(node).client, node_image(spec), volume)

@@ -42,7 +42,7 @@ def clients(table: str) -> Counter[str]:
 
 
 def _busiest(cluster: Cluster, node: str) -> str | None:
-    from haop.docker import listing  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import listing  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     containers, sidecars = cluster.runtime.containers(node), cluster.project.spec.sidecars
     with suppress(HaopError):  # the finding is then reported without the client

@@ -4,15 +4,15 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
+from haop.clients.postgres import stats
+from haop.clients.postgres.connection import Unanswered
+from haop.clients.postgres.stats import ServerStats
 from haop.cluster import Cluster, certificate_expiry, limits, trends, unmanaged_hints
 from haop.cluster.trends import History
 from haop.model.finding import Finding, Gap
 from haop.model.server import Slot
 from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable
-from haop.postgres import stats
-from haop.postgres.connection import Unanswered
-from haop.postgres.stats import ServerStats
 
 
 def findings(cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:

@@ -5,12 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
 
+from haop.clients.postgres.connection import DISK_FULL, Unanswered, query
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus, NoAnswer
-from haop.postgres.connection import DISK_FULL, Unanswered, query
 from haop.system.clock import SYSTEM_CLOCK
 
 _ENOSPC_TEXT = "No space left on device"

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from haop.clients.postgres.stats import ServerStats
 from haop.cluster.trends import History
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
@@ -14,7 +15,6 @@ from haop.model.hint import Hint, only_up
 from haop.model.server import Slot
 from haop.model.service import DiskFacts
 from haop.model.text import elapsed_seconds, size
-from haop.postgres.stats import ServerStats
 
 DISK_SHORT_SHARE, DISK_FILLING_SHARE = 0.1, 0.3
 DISK_FILLING_SECONDS = 24 * 3600.0

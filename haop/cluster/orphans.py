@@ -5,6 +5,8 @@ from contextlib import contextmanager
 from functools import partial
 
 from haop import features
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.hosts import VOTER
@@ -13,8 +15,6 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import State
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import claims
 from haop.runtimes.names import is_node, service_of
 from haop.system.progress import Progress

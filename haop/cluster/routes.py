@@ -4,16 +4,16 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.finding import Finding
 from haop.model.service import Endpoint
 from haop.model.text import one_line, shortened
-from haop.postgres.connection import connected
 from haop.system.waiting import wait_until
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 # Its commit is flushed, and waits for the synchronous standbys, as any other does.
 _WRITE = "SELECT pg_catalog.pg_logical_emit_message(true, 'haop', 'a write of the application')"
@@ -63,7 +63,7 @@ def _write(cluster: Cluster, route: Route) -> None:
         with connected(route.address, login, answer_seconds=_COMMIT_SECONDS) as session:
             session.execute(_WRITE)
         return
-    from haop.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     containers = route.engine or cluster.runtime.containers(route.inside)
     if not (found := containers.inspect(route.inside)) or not found["State"]["Running"]:

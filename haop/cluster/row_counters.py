@@ -1,8 +1,8 @@
 """Tells from the primary's statistics which tables were written, before a command discards these writes."""
 
+from haop.clients.postgres.connection import query
 from haop.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed, NoPrimary
-from haop.postgres.connection import query
 
 _NAMED_TABLES = 5
 _UNKNOWN_ROWS = "the number of changed rows is unknown"

@@ -6,11 +6,11 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
 from haop.agent import maintenance
+from haop.clients.postgres.connection import BoundedConnection, Login, connected
 from haop.cluster import Cluster
 from haop.engines.nodes import observe_after_stall
 from haop.errors import NoPrimary, Refused
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, connected
 
 _LONG_SECONDS = 24 * 3600.0  # a statement that takes as long as the data are large
 _OPEN_DATABASES = "SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"

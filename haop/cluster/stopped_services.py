@@ -70,7 +70,7 @@ def _with_cause_of_outage(cluster: Cluster, status: ClusterStatus, findings: Seq
     if not outage or any(status.reachable) or not cluster.deployment.manages_nodes:
         return findings
     if node := adopted_volume.missing(cluster, status):  # no other hint can help without the data
-        from haop.docker.volumes import hint_without_volume  # noqa: PLC0415 - imports Docker's library, which is slow
+        from haop.clients.docker.volumes import hint_without_volume  # noqa: PLC0415 - imports Docker's library, which is slow
 
         volume = cluster.project.spec.application.volumes[node]
         message = f"no node answers: the adopted volume {volume} is not on this machine"

@@ -8,11 +8,11 @@ from datetime import datetime
 from itertools import pairwise
 from typing import Any
 
+from haop.clients.postgres import observe, stats
+from haop.clients.postgres.connection import Unanswered, connected
 from haop.cluster import Cluster, certificate_expiry
 from haop.model.server import Role
 from haop.model.service import DiskFacts
-from haop.postgres import observe, stats
-from haop.postgres.connection import Unanswered, connected
 from haop.project import Project
 from haop.state.core.operations import TRENDS
 from haop.system.clock import SYSTEM_CLOCK, scaled

@@ -4,17 +4,17 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
 
+from haop.clients.etcd import client
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.doctor.checks.containers import is_fenced_but_restartable
 from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import owner_only
 from haop.doctor.facts import Facts
-from haop.etcd import client
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
 from haop.operations import render
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import ENV, Project
 from haop.project.audit import audited
 from haop.runtimes.local import preflight
@@ -143,7 +143,7 @@ def _on_node(project: Project, node: str, act: Callable[..., None]) -> Callable[
 
 def _disable_restart(project: Project, name: str) -> Callable[[], None]:
     def run() -> None:
-        from haop.docker.containers import Containers  # noqa: PLC0415 - 150 ms, only for users of Docker
+        from haop.clients.docker.containers import Containers  # noqa: PLC0415 - 150 ms, only for users of Docker
 
         Containers(project.spec.name, Cluster.of(project).secrets.cluster_id).set_restart(name, "no")
 

@@ -9,6 +9,8 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
+from haop.clients.postgres import binaries, examine
+from haop.clients.postgres.connection import REJECTED
 from haop.cluster import Cluster, certificate_expiry, trends
 from haop.doctor import gather_hosts, gather_project, gather_protection
 from haop.doctor.facts import Facts
@@ -21,8 +23,6 @@ from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, NodeStatus, Unreachable
 from haop.operations import status
 from haop.pooler import feature as pooler
-from haop.postgres import binaries, examine
-from haop.postgres.connection import REJECTED
 from haop.project import Project
 from haop.runtimes.local import preflight
 from haop.system.waiting import in_background
@@ -256,21 +256,21 @@ def _problems(*checks: Callable[[], None]) -> Iterator[tuple[str, str]]:
 
 
 def _check_compose() -> None:
-    from haop.docker import compose  # noqa: PLC0415 - 150 ms, only for users of Docker
+    from haop.clients.docker import compose  # noqa: PLC0415 - 150 ms, only for users of Docker
 
     compose.check_version()
 
 
 def _check_docker() -> None:
-    from haop.docker import engine  # noqa: PLC0415 - see above
+    from haop.clients.docker import engine  # noqa: PLC0415 - see above
 
     with closing(engine.connect()):
         pass
 
 
 def _docker_machine(project: Project, cluster: Cluster) -> tuple[int, int] | None:
-    from haop.docker import examination  # noqa: PLC0415 - see above
-    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+    from haop.clients.docker import examination  # noqa: PLC0415 - see above
+    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - see above
 
     try:
         return examination.machine(Containers(project.spec.name, cluster.secrets.cluster_id))
@@ -306,7 +306,7 @@ def _is_examinable(cluster: Cluster, node: str) -> bool:
 
 
 def _container(cluster: Cluster, service: str, hashes: Mapping[str, str]) -> ContainerFacts | Gap:
-    from haop.docker import examination  # noqa: PLC0415 - see above
+    from haop.clients.docker import examination  # noqa: PLC0415 - see above
 
     try:
         container = examination.container(

@@ -15,7 +15,7 @@ from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.backup.layout import FILE_SNAPSHOTS
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_backup.records import SELECTION
 from haop.file_sync import synced_mounts

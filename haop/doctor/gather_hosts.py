@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+from haop.clients.etcd import client, https
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.etcd import client, https
 from haop.model.admission import HOST_PREFIX, Admitted
 from haop.model.config.endpoint import EVERY_ADDRESS
 from haop.model.config.hosts import HostSpec, is_address, ports_on
@@ -83,7 +83,7 @@ def node_probes(cluster: Cluster) -> Mapping[str, HostFacts | Gap]:
     """Per node, from its container: the reachability of the other hosts' running services, and its image."""
     if not (hosts_spec := cluster.project.spec.hosts):
         return {}
-    from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
+    from haop.clients.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
     spec, runtime = cluster.project.spec, cluster.runtime
 

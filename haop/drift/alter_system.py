@@ -3,13 +3,13 @@
 from collections.abc import Mapping
 from contextlib import suppress
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import Unanswered, query
 from haop.cluster import Cluster
 from haop.drift.comparison import Definition, Drift, definition_of, is_same_setting
 from haop.drift.reading import SETTING
 from haop.model.config.sections import OWN_PARAMETERS
 from haop.model.status import ClusterStatus
-from haop.postgres import replication
-from haop.postgres.connection import Unanswered, query
 
 _DEFINITIONS = "SELECT lower(name), coalesce(boot_val, ''), unit, vartype FROM pg_settings"
 

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from haop.application import images
+from haop.clients.docker import registry
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 from haop.cluster import Cluster
-from haop.docker import registry
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
 from haop.errors import CommandFailed
 from haop.model.config.spec import node_image
 

@@ -10,8 +10,8 @@ from typing import Any
 from haop.application import override_file, override_record, override_text, relocation, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
+from haop.clients.docker.images import name_of
 from haop.cluster import Cluster
-from haop.docker.images import name_of
 from haop.drift import alter_system, image, reading
 from haop.drift.comparison import Comparison, Drift
 from haop.drift.image import ServiceImage

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, replace
 
+from haop.clients.postgres.connection import Unanswered, connected, open_session
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.measure import Result
@@ -19,7 +20,6 @@ from haop.monitoring.channel import Delivery
 from haop.monitoring.config import service_name
 from haop.operations import status
 from haop.pooler.config import Pooler
-from haop.postgres.connection import Unanswered, connected, open_session
 from haop.project import guard_hold, intent
 from haop.project.audit import audited
 from haop.state.core.operations import ALERT_DRILL

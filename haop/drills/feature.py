@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+from haop.clients.postgres.connection import Login
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.drills import queries
@@ -12,7 +13,6 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
-from haop.postgres.connection import Login
 from haop.project import intent, planned_work
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Sequence
 from statistics import median
 from typing import NamedTuple
 
+from haop.clients.postgres.connection import Login, connected, query
 from haop.cluster import Cluster
 from haop.drills import history, queries
 from haop.drills.report import Expected, Report
@@ -14,7 +15,6 @@ from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import PACES, PatroniTimeouts
 from haop.model.service import Endpoint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.postgres.connection import Login, connected, query
 from haop.project import Project
 
 _LONGEST_TRANSACTION_SECONDS = 60.0

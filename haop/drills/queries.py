@@ -15,12 +15,12 @@ from typing import NamedTuple
 
 from psycopg import sql
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import BoundedConnection, Login, Unanswered, connected, open_session, query
 from haop.errors import ConnectionFailed
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.model.status import FULL
-from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, Login, Unanswered, connected, open_session, query
 
 # Every statement returns the server's name, and writes also return the LSN. Names are schema-qualified because the
 # application's role could shadow functions and operators.

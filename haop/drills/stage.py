@@ -9,6 +9,8 @@ from datetime import timedelta
 from functools import partial
 from typing import TypeVar
 
+from haop.clients.postgres import observe
+from haop.clients.postgres.connection import Login, connected
 from haop.cluster import Cluster
 from haop.drills.ledger import ClusterEvent, Ledger, Source
 from haop.engines import work
@@ -17,8 +19,6 @@ from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.guard import process
 from haop.model.server import Role
 from haop.model.service import Endpoint
-from haop.postgres import observe
-from haop.postgres.connection import Login, connected
 from haop.project import guard_hold
 from haop.runtimes.base import Machines
 from haop.system import waiting

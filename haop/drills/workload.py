@@ -16,6 +16,7 @@ from typing import Any
 
 import psycopg
 
+from haop.clients.postgres.connection import BoundedConnection, Login, error_summary, open_connection
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.ledger import PACE_SECONDS, TRANSACTION_PACE_SECONDS, Ledger, Log, Outcome, lists_of
@@ -26,7 +27,6 @@ from haop.model.config.endpoint import LOOPBACK
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, error_summary, open_connection
 from haop.project import actor
 from haop.system import waiting
 from haop.system.tolerance import tolerated

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import NamedTuple
 
+from haop.clients.postgres.connection import CONNECT_SECONDS, STALL_SECONDS, connected
 from haop.cluster import Cluster
 from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
@@ -18,7 +19,6 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
-from haop.postgres.connection import CONNECT_SECONDS, STALL_SECONDS, connected
 from haop.project import locks
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated

@@ -24,7 +24,7 @@ from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _NETWORK, _FOLDER = "io.haop.network", "io.haop.folder"
 _PROJECT = "com.docker.compose.project"
@@ -91,7 +91,7 @@ def renew(cluster: Cluster) -> None:
 def remove(cluster: Cluster) -> None:
     """Remove the endpoint containers on the old stack's network from this machine."""
     if was_started_here(cluster):
-        from haop.docker import helpers
+        from haop.clients.docker import helpers
 
         helpers.remove_labelled(cluster.runtime.adopted_endpoints.local, f"{_PROJECT}={_project(cluster.project.spec)}")
         NETWORK_STACK.remove(cluster.project)
@@ -108,7 +108,7 @@ def reclaim(cluster: Cluster) -> None:
     spec = cluster.project.spec
     if not spec.deployment.has_service_network or spec.application.shares_machine:
         return
-    from haop.docker import helpers
+    from haop.clients.docker import helpers
 
     docker, label = cluster.runtime.containers(spec.nodes[0].name), f"{_NETWORK}={spec.name}"
     for folder, name in {(Path(labels[_FOLDER]), labels[_PROJECT]) for labels in _containers(docker, label)}:
@@ -136,7 +136,7 @@ def _has_the_names(cluster: Cluster) -> bool:
     """
     if not (name := _network(cluster)) or _is_moving(cluster.project):
         return False
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
     with tolerated(f"the endpoint on the network {name} was not started"):
         return not ((found := Containers(name, None).inspect(PrimaryEndpoint.name)) and found["State"]["Running"])
@@ -148,7 +148,7 @@ def _remove_predecessor(cluster: Cluster) -> None:
 
     After a move from hosts to hosts, the other machines still have the containers of the earlier cluster.
     """
-    from haop.docker import helpers
+    from haop.clients.docker import helpers
 
     docker = cluster.runtime.adopted_endpoints.local
     for labels in _containers(docker, f"{_NETWORK}={_network(cluster)}"):
@@ -157,7 +157,7 @@ def _remove_predecessor(cluster: Cluster) -> None:
 
 
 def _containers(docker: "Containers", label: str) -> list[dict[str, str]]:
-    from haop.docker import helpers
+    from haop.clients.docker import helpers
 
     with suppress(HaopError):  # the next step says that Docker does not answer
         return [*helpers.labelled(docker, label).values()]
@@ -179,8 +179,8 @@ def _is_host(cluster: Cluster) -> bool:
 
 
 def _compose(cluster: Cluster, *arguments: str) -> None:
-    from haop.docker import helpers
-    from haop.docker.compose import Compose
+    from haop.clients.docker import helpers
+    from haop.clients.docker.compose import Compose
 
     endpoint = cluster.project.spec.endpoint
     assert endpoint
@@ -192,7 +192,7 @@ def _compose(cluster: Cluster, *arguments: str) -> None:
 
 
 def _document(cluster: Cluster, endpoint: ProxySpec) -> dict[str, Any]:
-    from haop.docker.containers import ADOPTED
+    from haop.clients.docker.containers import ADOPTED
 
     project, name = cluster.project, _project(cluster.project.spec)
     nodes = [alias for alias in endpoint.aliases if alias != _POOLER]  # any of them may have been the primary

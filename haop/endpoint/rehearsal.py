@@ -13,7 +13,7 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 TO_STANDBY = {"HAOP_LEADS_TO": "standby"}  # the new cluster has no primary yet
 _ROUTE_SECONDS = 30.0
@@ -30,7 +30,7 @@ def run(cluster: Cluster, address: Endpoint, start: Callable[[str], None], progr
     Raises:
         HaopError: with the cause; nothing has changed for clients.
     """
-    from haop.docker import temporary  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import temporary  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     containers, name = cluster.runtime.adopted_endpoints.local, f"{cluster.project.spec.name}-move-rehearsal"
     modes = ["verify-full"]
@@ -46,7 +46,7 @@ def run(cluster: Cluster, address: Endpoint, start: Callable[[str], None], progr
 
 
 def _await_login(cluster: Cluster, containers: "Containers", container: str, address: Endpoint, mode: str) -> None:
-    from haop.docker import helpers  # noqa: PLC0415 - see above
+    from haop.clients.docker import helpers  # noqa: PLC0415 - see above
 
     login = cluster.accounts.application
     variables = {"PGHOST": address.host, "PGHOSTADDR": "127.0.0.1", "PGPORT": str(address.port), "PGUSER": login.user}

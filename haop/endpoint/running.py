@@ -54,7 +54,7 @@ def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
     if endpoint := application.hosts_endpoint:
         cluster.runtime.adopted_endpoints.provide(cluster.sidecar(endpoint.name), only_here=only_here)
     for name in application.sidecars:
-        from haop.docker import haproxy_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import haproxy_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         containers, volume = cluster.runtime.containers(name), application.endpoint_volume
         if not haproxy_volume.is_mounted_filled(containers, volume, name):
@@ -63,7 +63,7 @@ def provide_service(cluster: Cluster, *, only_here: bool = False) -> None:
 
 def has_service_files(cluster: Cluster) -> bool:
     """Return whether the adopted service's volume is filled on this machine. HAProxy comes last."""
-    from haop.docker import haproxy_volume  # noqa: PLC0415 - see above
+    from haop.clients.docker import haproxy_volume  # noqa: PLC0415 - see above
 
     spec, runtime = cluster.project.spec, cluster.runtime
     containers = runtime.adopted_endpoints.local if spec.hosts else runtime.containers(PrimaryEndpoint.name)

@@ -6,6 +6,9 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import partial
 
+from haop.clients.postgres import observe, replication
+from haop.clients.postgres.accounts import Accounts
+from haop.clients.postgres.connection import STALL_SECONDS, BoundedConnection, Login, Unanswered, connected
 from haop.engines import work
 from haop.engines.base import Switch
 from haop.errors import HaopError, Refused
@@ -17,9 +20,6 @@ from haop.model.server import Role, Server
 from haop.model.service import Endpoint, ServiceState, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, no_primary_error
 from haop.model.text import size
-from haop.postgres import observe, replication
-from haop.postgres.accounts import Accounts
-from haop.postgres.connection import STALL_SECONDS, BoundedConnection, Login, Unanswered, connected
 from haop.project import Project, Secrets, moved
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK

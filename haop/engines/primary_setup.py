@@ -6,13 +6,13 @@ from dataclasses import replace
 from itertools import product
 
 from haop.agent import maintenance
+from haop.clients.postgres import replication, roles
+from haop.clients.postgres.connection import BoundedConnection, Login, connected, query
 from haop.engines.nodes import Nodes, observe_after_stall
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import StartupResponse
 from haop.model.settings import SUPERUSER
 from haop.model.status import FULL, Unreachable, no_primary_error
-from haop.postgres import replication, roles
-from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.project import Project, Secrets, retired_passwords
 from haop.project.audit import record
 from haop.runtimes.base import Runtime

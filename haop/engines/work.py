@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Iterator
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import Login, connected
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import ClusterStatus, NoAnswer, Reachable
 from haop.model.text import size
-from haop.postgres import replication
-from haop.postgres.connection import Login, connected
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Work

@@ -19,9 +19,9 @@ from haop.application.declared import PROJECT, ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits, is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
-from haop.docker import listing
-from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker import listing
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.clients.docker.engine import translate_errors
 from haop.file_backup import mount_table
 from haop.file_backup.layout import Layout
 from haop.file_backup.records import Selection

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from haop.backup.config import Offsite
-from haop.docker import compose, file_jobs, file_workers
-from haop.docker.containers import IDENTITY, Containers
-from haop.docker.file_jobs import RunningWorker
-from haop.docker.volumes import INTERNAL
+from haop.clients.docker import compose, file_jobs, file_workers
+from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.file_jobs import RunningWorker
+from haop.clients.docker.volumes import INTERNAL
 from haop.errors import HaopError
 from haop.file_backup.manifest import ROOT
 from haop.file_backup.protocol import (

@@ -17,8 +17,8 @@ from haop.application.mount_limits import is_in
 from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.application.override_record import override_of
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 from haop.errors import CommandFailed, Refused
 from haop.file_backup import deployed, selection
 from haop.file_backup.layout import Layout

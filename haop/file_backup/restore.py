@@ -10,8 +10,8 @@ from pathlib import Path
 from haop.application import data_mounts
 from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below
-from haop.docker import file_workers
-from haop.docker.containers import Containers
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
 from haop.file_backup import jobs
 from haop.file_backup.choice import Choice
 from haop.file_backup.jobs import FileRepository, SharedContainer

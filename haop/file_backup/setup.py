@@ -10,9 +10,9 @@ from functools import partial
 from haop.application.mount_names import unused_entries
 from haop.backup.config import Archive, Offsite
 from haop.backup.layout import FILE_SNAPSHOTS
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker import file_workers
-from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_backup import emptied, jobs, mounts, timer
 from haop.file_backup.mounts import Application

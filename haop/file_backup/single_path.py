@@ -14,9 +14,9 @@ from haop.backup.choice import Target
 from haop.backup.config import Archive
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Repository
+from haop.clients.docker import file_workers, volumes
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker import file_workers, volumes
-from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.file_backup import choice, restore
 from haop.file_backup.choice import Choice

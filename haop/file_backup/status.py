@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from haop.etcd import client
+from haop.clients.etcd import client
 from haop.file_backup.records import SELECTION, STATUS, Selection, Status
 from haop.model.service import Endpoint
 from haop.project import Project

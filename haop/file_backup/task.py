@@ -15,9 +15,9 @@ from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_in
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.backup.config import Archive, Offsite, archive_with_files
+from haop.clients.docker import file_workers, volumes
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.cluster import Cluster
-from haop.docker import file_workers, volumes
-from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.errors import HaopError
 from haop.file_backup import deployed, emptied, jobs, mounts
 from haop.file_backup.jobs import FileRepository

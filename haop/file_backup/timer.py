@@ -9,8 +9,8 @@ import logging
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from haop.docker import engine, file_workers
-from haop.docker.containers import Containers
+from haop.clients.docker import engine, file_workers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_backup import schedule
 from haop.file_backup.jobs import OWN_FILES

@@ -10,9 +10,9 @@ from contextlib import contextmanager
 from dataclasses import asdict, replace
 
 from haop.application.adoption_record import AdoptionRecord
+from haop.clients.docker import file_workers, volumes
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF, IDENTITY, Containers
 from haop.cluster import Cluster
-from haop.docker import file_workers, volumes
-from haop.docker.containers import ADOPTED_SERVICE_OF, IDENTITY, Containers
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, sync_status, synced_mounts
 from haop.file_sync.protocol import LAST_SYNC_PREFIX, STORE, TASK, SyncTask

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from haop.application.data_mounts import is_private
 from haop.application.mount_limits import is_below
-from haop.docker import file_workers
-from haop.docker.containers import Containers
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
 

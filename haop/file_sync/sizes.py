@@ -11,9 +11,9 @@ from haop.application import database_files
 from haop.application.data_directory import patterns_in
 from haop.application.mount_limits import is_below
 from haop.application.mount_names import excluded_in
-from haop.docker import temporary, volumes
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker import temporary, volumes
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError
 from haop.file_sync.records import SyncedMount, SyncedMounts
 

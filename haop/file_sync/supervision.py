@@ -13,9 +13,9 @@ from contextlib import closing, suppress
 from dataclasses import asdict
 from importlib.resources import files
 
+from haop.clients.docker import file_workers, temporary
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker import file_workers, temporary
-from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, containers, sync_status, synced_mounts
 from haop.file_sync.protocol import (

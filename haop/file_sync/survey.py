@@ -15,8 +15,8 @@ from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.images import ServiceImage
 from haop.application.mount_limits import MountLimits
 from haop.backup.config import archives
-from haop.docker import helpers
-from haop.docker.containers import Containers
+from haop.clients.docker import helpers
+from haop.clients.docker.containers import Containers
 from haop.errors import CommandFailed
 from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
+from haop.clients.postgres import control
 from haop.cluster import Cluster
 from haop.follow import jobs
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.postgres import control
 from haop.project import Project, losses
 from haop.runtimes.jobs import values
 from haop.state.core import pairing

@@ -3,8 +3,9 @@
 import time
 from dataclasses import dataclass, replace
 
+from haop.clients.docker import helpers
+from haop.clients.postgres import replication
 from haop.cluster import Cluster
-from haop.docker import helpers
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.follow import jobs
 from haop.follow.application import readiness
@@ -13,7 +14,6 @@ from haop.model.hint import only_up
 from haop.model.lsn import Lsn
 from haop.model.service import DiskFacts
 from haop.model.text import size
-from haop.postgres import replication
 from haop.project.audit import audited
 from haop.runtimes.jobs import StepFailed, values
 from haop.state.core import pairing

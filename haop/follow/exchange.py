@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from haop.clients.postgres.connection import Login
 from haop.errors import HaopError, Refused
 from haop.file_sync import sync_status
 from haop.follow import peer_files, roles, running_promotion
@@ -23,7 +24,6 @@ from haop.model.service import Endpoint
 from haop.model.settings import superuser_settings
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.peer import channel
-from haop.postgres.connection import Login
 from haop.project import planned_work
 from haop.state.core import pairing
 from haop.state.core.pairing import BASE_FILES, BOOT_SECONDS, CONTACT, PEER_FILES, Contact, Pairing, Report, Stage

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
+from haop.clients.postgres.observe import parse_timeline_history
 from haop.file_sync import findings as file_sync_findings
 from haop.model.application_report import FileSyncStatus
 from haop.model.finding import Finding, Severity, not_examined
@@ -17,7 +18,6 @@ from haop.model.lsn import Lsn
 from haop.model.server import format_version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
-from haop.postgres.observe import parse_timeline_history
 from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
 from haop.state.core.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 

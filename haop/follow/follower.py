@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from haop.application import database_service
 from haop.backup.config import archives
+from haop.clients.docker import helpers
 from haop.cluster import Cluster
 from haop.cluster.feature import features
-from haop.docker import helpers
 from haop.engines import primary_setup
 from haop.engines.base import Following
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused

@@ -6,8 +6,8 @@ from haop.application import compose_project, images
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.images import ServiceImage
-from haop.docker import compose, engine
-from haop.docker.containers import Containers
+from haop.clients.docker import compose, engine
+from haop.clients.docker.containers import Containers
 from haop.errors import CommandFailed, HaopError
 from haop.follow.remote import Remote
 from haop.model.application_report import Image

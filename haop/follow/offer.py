@@ -11,8 +11,9 @@ from pathlib import Path
 
 from haop import __version__
 from haop.application.images import first_local_image as find_image
+from haop.clients.docker import engine, images
+from haop.clients.postgres import replication
 from haop.cluster import Cluster
-from haop.docker import engine, images
 from haop.errors import NoPrimary, Refused
 from haop.file_sync import recording, sizes, survey
 from haop.file_sync.records import SYNCED_MOUNTS
@@ -28,7 +29,6 @@ from haop.model.hint import Hint, only_up
 from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
-from haop.postgres import replication
 from haop.project import CONFIG, ENV, Edit, applied, toml_text, unfinished
 from haop.project.audit import audited
 from haop.runtimes.local.processes import port_holder

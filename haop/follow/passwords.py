@@ -8,6 +8,8 @@ import secrets
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import BoundedConnection
 from haop.cluster import Cluster
 from haop.engines import primary_setup
 from haop.follow import adoption_steps, peer_files
@@ -16,8 +18,6 @@ from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
 from haop.operations.apply import save_edits
-from haop.postgres import roles
-from haop.postgres.connection import BoundedConnection
 from haop.project import ENV, Edit, env_file, retired_passwords
 from haop.project.audit import record
 from haop.state.core import pairing

@@ -8,8 +8,8 @@ from typing import Any
 
 from haop.application import stopping
 from haop.application.override_record import override_of
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, Refused
 from haop.file_sync import containers, sync_status, synced_mounts
 from haop.file_sync.findings import promotion_warnings

@@ -10,11 +10,11 @@ from typing import Any
 import psycopg
 from psycopg.rows import dict_row
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import BoundedConnection, Login, open_connection, query
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.model.settings import FOLLOWER
-from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection, Login, open_connection, query
 from haop.state.core.pairing import Pairing, Position, Stage
 
 _DROP_OTHERS = (

@@ -11,9 +11,9 @@ from haop import __version__
 from haop.application import database_service, relocation
 from haop.application.adoption_record import AdoptionRecord
 from haop.backup.config import archives
+from haop.clients.docker import compose, engine, helpers
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster, adopted_volume
-from haop.docker import compose, engine, helpers
-from haop.docker.containers import Containers
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
 from haop.file_sync import plan as file_sync_plan

@@ -11,6 +11,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from haop.application import stopping
+from haop.clients.postgres import control
 from haop.cluster import Cluster
 from haop.engines import work
 from haop.errors import HaopError, Refused
@@ -25,7 +26,6 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.peer import channel
-from haop.postgres import control
 from haop.project import guard_hold, locks, unfinished
 from haop.project.audit import audited, record
 from haop.state.core import pairing

@@ -6,6 +6,7 @@ from dataclasses import asdict, replace
 from functools import partial
 
 from haop.application.records import STOPPED_APPLICATION
+from haop.clients.postgres import replication
 from haop.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
@@ -15,7 +16,6 @@ from haop.model.settings import FOLLOWER
 from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
-from haop.postgres import replication
 from haop.project import CONFIG, Edit, Project, config_file, toml_text
 from haop.project.audit import audited
 from haop.state import declarations

@@ -14,6 +14,7 @@ from itertools import repeat
 from pathlib import PurePosixPath
 
 from haop.backup.config import archives
+from haop.clients.postgres import control, replication
 from haop.cluster import Cluster, adopted_volume
 from haop.cluster.feature import features
 from haop.endpoint.config import PrimaryEndpoint
@@ -27,7 +28,6 @@ from haop.model.config.spec import node_image
 from haop.model.service import Request, Service, State
 from haop.model.status import NoAnswer, Unreachable
 from haop.operations import down
-from haop.postgres import control, replication
 from haop.project import Project, guard_hold, locks
 from haop.project.audit import audited
 from haop.state.core.failover import PAUSE_REPLACING, PAUSE_STOPPED
@@ -78,7 +78,7 @@ def why_incomplete(cluster: Cluster, node: str) -> str | None:
 
 def follow(cluster: Cluster, until: threading.Event) -> None:
     """Stop and start the nodes with the application's stack, until the event is set or Docker stops."""
-    from haop.docker.stop_requests import adopted_service_requests  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.stop_requests import adopted_service_requests  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     for request, at in adopted_service_requests(cluster.project.spec.name, until):
         if request is Request.START:
@@ -237,7 +237,7 @@ def _replace_lost_image(cluster: Cluster) -> None:
     With the containerd store, `docker compose down --rmi local` can delete an image that is in use. The nodes'
     containers start without it, but the examination of the volume needs a new container.
     """
-    from haop.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     spec = cluster.project.spec
     if not (image := node_image(spec)).startswith("haop-adopted-"):

@@ -18,6 +18,15 @@ from typing import TYPE_CHECKING, Self
 import psycopg
 from psycopg import pq
 
+from haop.clients.postgres.connection import (
+    BoundedConnection,
+    Unanswered,
+    classify_sqlstate,
+    open_session,
+    query,
+    statement_failure,
+)
+from haop.clients.postgres.observe import require_node
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.observations import Answer, ClientAccepted, Miss, Observation, SecondRouteFailed
@@ -26,15 +35,6 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.postgres.connection import (
-    BoundedConnection,
-    Unanswered,
-    classify_sqlstate,
-    open_session,
-    query,
-    statement_failure,
-)
-from haop.postgres.observe import require_node
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -21,7 +21,7 @@ _START_SECONDS = 120.0
 
 def obstacle(cluster: Cluster, progress: Progress | None) -> str | None:
     """Return why the guard cannot be a service, although the machine allows it. With `progress`, its image is built."""
-    from haop.docker.compose import build  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.compose import build  # noqa: PLC0415 - imports Docker's library, which is slow
 
     urls = cluster.secrets.values.get(NOTIFY_URLS, "").split()
     if cluster.project.spec.notify and any(url.startswith(PROGRAM) for url in urls):
@@ -76,7 +76,7 @@ def stop(cluster: Cluster) -> None:
 
 def remove_unwanted(cluster: Cluster) -> None:
     """Remove the guard's and the notifier's containers, if `haop.toml` or the placement no longer has them."""
-    from haop.docker import orphans  # noqa: PLC0415 - see above
+    from haop.clients.docker import orphans  # noqa: PLC0415 - see above
     from haop.runtimes.compose.bundle import APPLY  # noqa: PLC0415 - see above
 
     for name in orphans.internal(cluster.runtime.containers(NAME)) - {APPLY, *cluster.project.spec.sidecars}:

@@ -6,6 +6,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
 from haop.agent.slots import INTERVAL_SECONDS, Server, SlotSync, next_record, only_primary
+from haop.clients.postgres.connection import connected, query
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.engines.base import EventCallback, Promotion, Switch
@@ -15,7 +16,6 @@ from haop.logical.watcher import slot_sync_settings
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
-from haop.postgres.connection import connected, query
 from haop.project import Project, peek
 from haop.project.audit import record
 from haop.state.core import replacement

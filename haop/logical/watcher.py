@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Any
 
 from haop.agent.slots import Settings
+from haop.clients.postgres.connection import Login
 from haop.model import settings as session
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
-from haop.postgres.connection import Login
 from haop.project import Secrets
 
 

@@ -9,7 +9,7 @@ from haop.adoption.new_machine import NO_CONTAINER
 from haop.application import compose_project, override_file, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.errors import Refused
 from haop.lost_machine import compose_files
 from haop.lost_machine.compose_files import FoundService, LostService

@@ -16,8 +16,8 @@ from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
 from haop.backup.service import as_of
 from haop.backup.store.client import StoreClient
-from haop.docker import volumes
-from haop.docker.containers import Containers
+from haop.clients.docker import volumes
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.file_backup import choice, jobs, restore
 from haop.file_backup.choice import Choice

@@ -8,8 +8,8 @@ from typing import Any
 
 from haop.application import compose_project, images, services
 from haop.application.compose_project import ComposeProject
-from haop.docker import helpers
-from haop.docker.containers import Containers
+from haop.clients.docker import helpers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import Manifest

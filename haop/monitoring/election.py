@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from haop.clients.etcd import client
 from haop.errors import ConnectionFailed
-from haop.etcd import client
 from haop.model.service import Endpoint
 
 _LEASE_SECONDS, _RENEWAL_SECONDS = 8, 2.0

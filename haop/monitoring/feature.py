@@ -6,6 +6,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import query
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.errors import ConnectionFailed, DeadlineExceeded
@@ -16,8 +18,6 @@ from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.monitoring import planned_stop, stored
 from haop.monitoring.config import INSTALL_APPRISE, Monitoring, Notify, service_name
-from haop.postgres import roles
-from haop.postgres.connection import query
 from haop.state.core.runtimes import METRICS_FOLDER
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

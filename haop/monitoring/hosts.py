@@ -18,10 +18,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
+from haop.clients.docker import examination
+from haop.clients.etcd import client
+from haop.clients.postgres import log
+from haop.clients.postgres.accounts import Accounts
 from haop.cluster import ENGINES, Cluster, trends
-from haop.docker import examination
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
-from haop.etcd import client
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.hosts import WATCHER, HostSpec, ports_on
@@ -39,8 +41,6 @@ from haop.monitoring.notifier import start_supervised
 from haop.monitoring.snapshot import HostNews, Sampler, Snapshot
 from haop.monitoring.watcher import DISK, reports_prefix
 from haop.operations.status import Assessment
-from haop.postgres import log
-from haop.postgres.accounts import Accounts
 from haop.project import Event, Project, Secrets, audit
 from haop.runtimes.compose import logs
 from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints

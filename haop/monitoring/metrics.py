@@ -8,13 +8,13 @@ from datetime import datetime
 from typing import Any, TypeAlias
 
 from haop.backup.config import Archive
+from haop.clients.postgres.stats import ServerStats
 from haop.model.config.spec import Durability
 from haop.model.health import sync_nodes
 from haop.model.server import Role, Server
 from haop.model.status import Reachable
 from haop.monitoring.messages import TEST_ACTION
 from haop.monitoring.snapshot import Snapshot
-from haop.postgres.stats import ServerStats
 from haop.system.clock import SYSTEM_CLOCK
 
 # Labels and a value; without a value there is no series.

@@ -16,6 +16,9 @@ import psycopg
 
 from haop.backup import commands as backup
 from haop.backup.repository import Health
+from haop.clients.postgres import examine, observe, stats
+from haop.clients.postgres.connection import BoundedConnection, Unanswered, open_session, statement_failure
+from haop.clients.postgres.stats import ServerStats
 from haop.cluster import Cluster, certificate_expiry, hazards
 from haop.engines import blindness
 from haop.errors import HaopError
@@ -34,9 +37,6 @@ from haop.monitoring.observation import Observation
 from haop.operations import status
 from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
-from haop.postgres import examine, observe, stats
-from haop.postgres.connection import BoundedConnection, Unanswered, open_session, statement_failure
-from haop.postgres.stats import ServerStats
 from haop.project import Event, guard_hold
 from haop.state.core import pairing
 from haop.state.core.pairing import Contact, Stage

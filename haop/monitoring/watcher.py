@@ -3,7 +3,7 @@
 from typing import Any
 
 from haop.backup.config import archives
-from haop.docker.examination import DATA_DIRECTORY
+from haop.clients.docker.examination import DATA_DIRECTORY
 from haop.endpoint.config import to_primary
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec

@@ -8,6 +8,7 @@ from typing import Any
 
 from haop.application import gitignore
 from haop.backup.config import Archive, Offsite
+from haop.clients.postgres.accounts import Accounts
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config import reading
@@ -18,7 +19,6 @@ from haop.model.config.spec import ClusterSpec
 from haop.operations import sizing
 from haop.operations.init import InitOptions, check_config, specification
 from haop.pooler.config import Pooler
-from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV, Project, config_file, env_file, rendering, toml_text
 from haop.runtimes.hosts.ssh import is_this_machine
 

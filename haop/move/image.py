@@ -2,8 +2,8 @@
 
 from contextlib import suppress
 
+from haop.clients.docker import engine, registry
 from haop.cluster import Cluster
-from haop.docker import engine, registry
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.hosts import VOTER
 from haop.model.config.spec import node_image

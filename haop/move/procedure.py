@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from haop.application import database_service
+from haop.clients.postgres import examine
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.cluster.feature import stop_features
 from haop.endpoint import network
@@ -21,8 +23,6 @@ from haop.move.checks import primary_of, require_destination, require_target
 from haop.move.stage import Stage, stage_of
 from haop.operations import outage, render, status, up
 from haop.operations.apply import apply
-from haop.postgres import examine
-from haop.postgres.connection import connected
 from haop.project import CONFIG, guard_hold, intent, moved
 from haop.project.audit import audited
 from haop.runtimes.hosts import ssh

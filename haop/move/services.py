@@ -5,8 +5,8 @@ from contextlib import nullcontext
 
 from haop.backup import post_restore
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
+from haop.clients.docker import compose, helpers
 from haop.cluster import Cluster
-from haop.docker import compose, helpers
 from haop.endpoint import network
 from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.file_backup.records import SELECTION

@@ -10,8 +10,8 @@ from functools import partial, reduce
 from pathlib import Path
 
 from haop.backup.config import Archive
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker.containers import Containers
 from haop.errors import Refused
 from haop.model.config.endpoint import TABLE as ENDPOINT
 from haop.move import adopted_service, configuration, image, services

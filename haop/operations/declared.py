@@ -9,6 +9,8 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from haop.agent import maintenance
+from haop.clients.postgres import declared, replication, roles
+from haop.clients.postgres.connection import BoundedConnection, connected
 from haop.cluster import Cluster
 from haop.engines.nodes import observe_after_stall
 from haop.errors import BadConfiguration, ConnectionFailed, DeadlineExceeded, HaopError, Refused
@@ -18,8 +20,6 @@ from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus, no_primary_error
-from haop.postgres import declared, replication, roles
-from haop.postgres.connection import BoundedConnection, connected
 from haop.project import CONFIG, ENV, retired_passwords
 from haop.project.audit import record
 from haop.system.progress import Progress

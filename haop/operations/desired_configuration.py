@@ -269,8 +269,8 @@ def _has_data_of_its_version(opened: Project) -> bool:
 
 
 def _volume_exists(volume: str) -> bool:
-    from haop.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-    from haop.docker.containers import Containers  # noqa: PLC0415 - the same
+    from haop.clients.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - the same
 
     try:
         return volumes.exists(Containers("", None).client, volume)

@@ -3,11 +3,11 @@
 import math
 import re
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.errors import NoPrimary, Refused
 from haop.model.config.spec import Durability, node_image
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import rendering
 
 _GIB = 2**30

@@ -51,7 +51,7 @@ def _without_image(cluster: Cluster, services: Mapping[str, Service]) -> Mapping
 
 
 def _pull_or_build(cluster: Cluster, services: Mapping[str, Service], progress: Progress) -> None:
-    from haop.docker.compose import pull  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.compose import pull  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - slow, and only needed over hosts
     from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - the same
 

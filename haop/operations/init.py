@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from haop.clients.postgres.binaries import INSTALL_WHEEL, installations
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds
@@ -22,7 +23,6 @@ from haop.model.config.spec import ClusterSpec, Durability, LocalSpec, NodeSpec
 from haop.model.config.table import SpecError
 from haop.model.versions import POSTGRES_VERSIONS, RELEASED_VERSIONS, SUPPORTED
 from haop.operations import render, sizing
-from haop.postgres.binaries import INSTALL_WHEEL, installations
 from haop.project import CONFIG, ENV, STACK, Project, env_file, identity, load_folder, location, rendering, toml_text
 from haop.runtimes.hosts import ssh
 from haop.runtimes.local.preflight import check_length
@@ -354,7 +354,7 @@ class RuntimeChoice:
 
 def choose_runtime() -> RuntimeChoice:
     """Choose the runtime compose if Docker and Compose v2 work, else local."""
-    from haop.docker import compose, engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
+    from haop.clients.docker import compose, engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
 
     try:
         with closing(engine.connect()) as client:
@@ -378,7 +378,7 @@ def newest_image(major: int | None) -> int:
     """Return `major` if given; else the newest released PostgreSQL version, preferring those with a local image."""
     if major:
         return major
-    from haop.docker import engine  # noqa: PLC0415 - see above
+    from haop.clients.docker import engine  # noqa: PLC0415 - see above
 
     try:
         with closing(engine.connect()) as client:

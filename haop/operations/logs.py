@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import chain, groupby, islice, takewhile
 
+from haop.clients.postgres.log import LEVELS
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.config.hosts import TUNNEL, WATCHER
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import did_you_mean
 from haop.model.service import LogLine
-from haop.postgres.log import LEVELS
 from haop.project import Event, Project, audit, guard_exit
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from pathlib import Path
 
-from haop.docker import volumes
-from haop.docker.containers import Containers
+from haop.clients.docker import volumes
+from haop.clients.docker.containers import Containers
 from haop.errors import Refused
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec

@@ -88,7 +88,7 @@ def _measure_docker() -> Machine | None:
 
     Docker's machine may be a virtual one, with less memory and a disk of its own.
     """
-    from haop.docker import engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
+    from haop.clients.docker import engine  # noqa: PLC0415 - takes 150 ms; only needed to query Docker
 
     try:
         with closing(engine.connect()) as client, engine.translate_errors("ask Docker for its memory"):
@@ -100,7 +100,7 @@ def _measure_docker() -> Machine | None:
 
 def _measure_hosts(spec: ClusterSpec) -> Machine | None:
     """Return the least memory and the least disk that a node has on its host: any node may become the primary."""
-    from haop.docker import engine  # noqa: PLC0415 - see above
+    from haop.clients.docker import engine  # noqa: PLC0415 - see above
     from haop.runtimes.hosts import ssh  # noqa: PLC0415 - see above
 
     found = []

@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import Login, Unanswered, connected, query
 from haop.cluster import Cluster
 from haop.cluster.feature import Feature
 from haop.cluster.routes import Route
@@ -20,8 +22,6 @@ from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
 from haop.model.text import one_line
 from haop.pooler.config import READS, Pooler, poolers
-from haop.postgres import roles
-from haop.postgres.connection import Login, Unanswered, connected, query
 from haop.runtimes.base import Runtime
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

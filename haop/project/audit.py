@@ -88,7 +88,7 @@ def copy_to_etcd(project: Project) -> None:
     """Copy the newest events of the audit trail to etcd, if there is one and it answers."""
     if not project.spec.hosts:
         return
-    from haop.etcd import client  # noqa: PLC0415 - loads TLS, only for clusters over hosts
+    from haop.clients.etcd import client  # noqa: PLC0415 - loads TLS, only for clusters over hosts
 
     documents = {
         f"{_timestamp(event.at)} {event.action} {event.outcome}": {
@@ -112,7 +112,7 @@ def remote_events(project: Project) -> list[Event]:
     """
     if not project.spec.hosts:
         return []
-    from haop.etcd import client  # noqa: PLC0415 - see above
+    from haop.clients.etcd import client  # noqa: PLC0415 - see above
 
     keys = _etcd_prefix(project), f"/haop/{project.spec.name}/history"
     documents, histories = client.read_journal(client.members(project.spec), project.tls, *keys)

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 _LOCALE = "--locale=C.UTF-8"
 _BUILTIN_PROVIDER = "--locale-provider=builtin --builtin-locale=C.UTF-8"
 _CHECKSUM = "\n# Checksum, which shows an edit: "
-_ROLES = PACKAGE / "postgres/sql/roles.sql"
+_ROLES = PACKAGE / "clients/postgres/sql/roles.sql"
 
 
 def initdb_locale_options(postgres: int) -> str:

@@ -11,8 +11,8 @@ import threading
 from contextlib import suppress
 from dataclasses import dataclass
 
+from haop.clients.etcd import client
 from haop.errors import ConnectionFailed
-from haop.etcd import client
 from haop.model.config import reading
 from haop.model.service import Endpoint
 from haop.project.base import Project

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from haop.etcd import client
+from haop.clients.etcd import client
 from haop.model.server import Fork
 from haop.project import Project
 

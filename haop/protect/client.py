@@ -8,9 +8,9 @@ from typing import Any
 
 from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
-from haop.docker import listing, swarm
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker import listing, swarm
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE

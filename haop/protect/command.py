@@ -16,6 +16,8 @@ from haop.backup.layout import SWITCHING
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.service import BackupService, concise_errors
 from haop.backup.store import changes, recovery_file
+from haop.clients.postgres.connection import query
+from haop.clients.postgres.roles import READER
 from haop.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
@@ -25,8 +27,6 @@ from haop.model.settings import ARCHIVE
 from haop.operations import down, init, status, up
 from haop.operations.apply import apply
 from haop.operations.init import Protection
-from haop.postgres.connection import query
-from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, STACK, Edit, Secrets, load, locks, migration, rendering, toml_text
 from haop.project.audit import audited, record
 from haop.protect import setup

@@ -1,6 +1,6 @@
 """The entry through which `Cluster.of` gets the runtime and the engine of a protected container."""
 
-from haop.postgres.accounts import Accounts
+from haop.clients.postgres.accounts import Accounts
 from haop.project import Project, Secrets
 from haop.protect.engine import ObservingEngine
 from haop.protect.runtime import ContainerRuntime

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import NoReturn
 
 from haop.backup.config import Archive, archive_with_files
+from haop.clients.postgres.accounts import Accounts
 from haop.engines.nodes import Nodes
 from haop.errors import DeadlineExceeded, Refused
 from haop.model.config.container import NODE
@@ -15,7 +16,6 @@ from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.settings import ARCHIVE, Restarts
 from haop.model.status import ClusterStatus, Unreachable
-from haop.postgres.accounts import Accounts
 from haop.project import Project, Secrets
 from haop.protect import definition
 from haop.protect.records import SWAP, Verdict

@@ -18,9 +18,11 @@ from haop.adoption.facts import Additions, AdoptionPlan, OldContainer
 from haop.application.adoption_record import Account, AdoptionRecord
 from haop.backup import folder
 from haop.backup.config import Archive
+from haop.clients.docker import orphans
+from haop.clients.docker.containers import Containers
+from haop.clients.postgres import replication
+from haop.clients.postgres.roles import READER
 from haop.cluster import Cluster
-from haop.docker import orphans
-from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds, sidecars_with_data
 from haop.model import container_health
@@ -31,8 +33,6 @@ from haop.model.settings import ARCHIVE
 from haop.operations import down
 from haop.operations.init import Protection
 from haop.operations.status import Assessment
-from haop.postgres import replication
-from haop.postgres.roles import READER
 from haop.project import CONFIG, ENV, STACK, Project, applied, load, load_folder, location, locks, unfinished
 from haop.project.audit import record as record_event
 from haop.protect import command, conversion, plan, setup

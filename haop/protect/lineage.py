@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from typing import Self
 
 from haop.backup.repository import COPY_PREFIX, History
+from haop.clients.postgres.observe import parse_timeline_history
 from haop.model.lsn import Lsn
-from haop.postgres.observe import parse_timeline_history
 from haop.protect.records import Verdict
 
 OLDER_REASON = "it lacks the latest archived WAL, as an old copy of the volume does"  # the audit trail stores it

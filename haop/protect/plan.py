@@ -15,10 +15,10 @@ from haop.application.adoption_record import AdoptedVolume
 from haop.backup import folder as repository_folder
 from haop.backup.layout import IDENTIFIER
 from haop.backup.service import BackupService
+from haop.clients.docker import helpers, volumes
+from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.engine import translate_errors
 from haop.cluster import Cluster
-from haop.docker import helpers, volumes
-from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
 from haop.file_backup.mounts import Application
 from haop.model.authentication import ADMIN

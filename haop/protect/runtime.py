@@ -9,9 +9,9 @@ from typing import Any
 
 from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
-from haop.docker import helpers, images, swarm, volumes
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker import helpers, images, swarm, volumes
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image

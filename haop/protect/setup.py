@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Self
 
+from haop.clients.postgres import roles
+from haop.clients.postgres.connection import query
 from haop.errors import Refused
 from haop.model.authentication import ADMIN
 from haop.model.settings import ARCHIVE
-from haop.postgres import roles
-from haop.postgres.connection import query
 from haop.project import Secrets
 from haop.protect.client import ContainerClient
 

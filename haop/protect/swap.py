@@ -10,12 +10,12 @@ from pathlib import Path, PurePosixPath
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
-from haop.docker import helpers, volumes
+from haop.clients.docker import helpers, volumes
+from haop.clients.postgres.connection import query
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
-from haop.postgres.connection import query
 from haop.project.audit import record
 from haop.protect.records import ORIGIN, SWAP, Swap, Verdict
 from haop.protect.runtime import ContainerRuntime

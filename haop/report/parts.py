@@ -230,7 +230,7 @@ def _installed() -> Iterator[tuple[str, str]]:
 
 
 def _docker() -> str:
-    from haop.docker import engine  # noqa: PLC0415 - only containers need Docker's library
+    from haop.clients.docker import engine  # noqa: PLC0415 - only containers need Docker's library
 
     with engine.connect() as client, engine.translate_errors("read its version"):
         version = client.version()

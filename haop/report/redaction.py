@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, quote_plus
 
-from haop.postgres.log import ENGLISH
+from haop.clients.postgres.log import ENGLISH
 from haop.system.files import PACKAGE, shipped
 
 HIDDEN = "[hidden]"

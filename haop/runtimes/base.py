@@ -18,7 +18,7 @@ from haop.system.progress import Work
 PASSFILE_LINES = "HAOP_PASSFILE_LINES"
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 # Announces a step that may take a while; the function that it yields reports progress.
 Step: TypeAlias = Callable[[str], AbstractContextManager[Callable[[str], None]]]
@@ -186,7 +186,7 @@ class Runtime(Protocol):
 
         In a container, this works only while the container runs.
         """
-        from haop.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
+        from haop.clients.docker import examination  # noqa: PLC0415 - 150 ms, only for users of Docker
 
         try:
             return examination.data_directory(self.containers(name), name)

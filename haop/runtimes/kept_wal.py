@@ -11,7 +11,7 @@ from haop.system import private_files, state_file
 from haop.system.privileges import RunAs
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 FOLDER = "discarded"  # suffix of a folder next to the data directory
 _CHUNK = 2**20

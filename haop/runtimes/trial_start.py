@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 
-from haop.postgres.log import startup_errors
+from haop.clients.postgres.log import startup_errors
 
 SECONDS = 300
 _SECRETS = frozenset({"ca.crt", "server.crt", "server.key", "node.crt", "node.key", "environment"})

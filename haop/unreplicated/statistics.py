@@ -10,9 +10,9 @@ from dataclasses import replace
 
 import psycopg
 
+from haop.clients.postgres.accounts import Accounts
+from haop.clients.postgres.connection import BoundedConnection, connected, query
 from haop.model.status import Reachable
-from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, connected, query
 
 _ANSWER_SECONDS = 10.0
 

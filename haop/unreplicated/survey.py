@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 import psycopg
 
 from haop.agent import maintenance
+from haop.clients.postgres import stats
+from haop.clients.postgres.accounts import Accounts
+from haop.clients.postgres.connection import BoundedConnection, Unanswered, connected, query
 from haop.model.status import Reachable
-from haop.postgres import stats
-from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection, Unanswered, connected, query
 from haop.unreplicated import statistics
 
 _SECONDS = 5.0

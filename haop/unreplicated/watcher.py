@@ -4,10 +4,10 @@ from pathlib import Path
 from typing import Any
 
 from haop.agent.statistics import Settings
+from haop.clients.postgres.connection import Login, query
 from haop.model import settings as session
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
-from haop.postgres.connection import Login, query
 from haop.project import Secrets
 
 

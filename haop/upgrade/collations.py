@@ -3,10 +3,10 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from haop.clients.postgres.connection import connected, query
 from haop.cluster import Cluster
 from haop.engines.nodes import observe_after_stall
 from haop.errors import ConnectionFailed
-from haop.postgres.connection import connected, query
 from haop.upgrade import databases
 from haop.upgrade.databases import Collation
 

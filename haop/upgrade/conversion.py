@@ -5,9 +5,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
+from haop.clients.postgres.connection import query
 from haop.cluster import Cluster
 from haop.model import settings as session
-from haop.postgres.connection import query
 from haop.runtimes.jobs import RunningJob, values
 from haop.system.tolerance import tolerated
 from haop.upgrade import jobs

@@ -6,10 +6,10 @@ from dataclasses import dataclass, replace
 
 import psycopg
 
+from haop.clients.postgres.connection import BoundedConnection, error_summary, query
 from haop.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed
 from haop.model.settings import OF_RESULTS
-from haop.postgres.connection import BoundedConnection, error_summary, query
 
 _UNLOGGED = "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"
 _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-provider=builtin", "--builtin-locale")}

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
+from haop.clients.docker import base_image, engine, registry
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker import base_image, engine, registry
-from haop.docker.containers import Containers
 from haop.errors import CommandFailed, HostUnreachable, Refused
 from haop.model.config.hosts import VOTER
 from haop.runtimes.hosts.runtime import HostsRuntime

@@ -8,7 +8,7 @@ from haop.errors import CommandFailed, Refused
 from haop.system.progress import Progress
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ def pull_newest(
     Raises:
         Refused: the image is not on this machine, and cannot be pulled.
     """
-    from haop.docker.registry import published_digest  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.registry import published_digest  # noqa: PLC0415 - imports Docker's library, which is slow
 
     before = containers.image_id(name)
     if before and (not may_pull or "sha256:" in name):
@@ -60,8 +60,8 @@ def pull_newest(
 
 def newest_for_pinned(containers: "Containers", pinned: str, progress: Progress, platform: str | None = None) -> Image:
     """Return the registry's current image for the tag of a pinned image, named with tag and digest."""
-    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
-    from haop.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
+    from haop.clients.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.registry import published_digest, tag_of  # noqa: PLC0415 - the same
 
     own = pull_newest(containers, pinned, progress, may_pull=False, platform=platform)
     if not (tag := tag_of(pinned)):
@@ -100,7 +100,7 @@ def _pulled(
     platform: str | None,
     then: Callable[[str], None] = lambda _: None,
 ) -> Image:
-    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
 
     before = containers.image_id(name)
     try:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from haop.backup.repository import local_time
+from haop.clients.postgres import replication
 from haop.cluster import Cluster, row_counters, sessions
 from haop.cluster.feature import features, planned_stop, prepare_replacement, stop_features
 from haop.engines.base import Upgradable
@@ -20,7 +21,6 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, State
 from haop.operations import outage, status, up, up_steps
 from haop.operations.apply import apply
-from haop.postgres import replication
 from haop.project import Project, data_version, guard_hold
 from haop.project.audit import audited
 from haop.state.core import replacement

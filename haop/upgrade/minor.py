@@ -6,14 +6,14 @@ The plan comes from what the nodes run and from the collation versions in the ca
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from haop.clients.docker import base_image
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster, command_lock, sessions
-from haop.docker import base_image
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import format_version
 from haop.operations import desired_configuration, render, restart, status, switchover, up
-from haop.postgres.connection import connected
 from haop.project import config_file
 from haop.project.audit import audited
 from haop.runtimes.jobs import StepFailed

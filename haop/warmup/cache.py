@@ -15,8 +15,8 @@ import psycopg
 from psycopg import sql
 from psycopg.rows import class_row
 
+from haop.clients.postgres.connection import BoundedConnection, Login, connected, query
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, Login, connected, query
 from haop.system.waiting import wait_until
 
 _LEAST_BYTES = 64 * 2**20  # a smaller cache is full again in a moment

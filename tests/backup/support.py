@@ -14,11 +14,11 @@ from haop.backup.choice import Target
 from haop.backup.commit import Commit
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.model.lsn import Lsn
 from haop.model.settings import ARCHIVE
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support

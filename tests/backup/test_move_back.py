@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from haop.clients.postgres.binaries import installation
 from haop.cluster import Cluster
 from haop.operations.up import up
-from haop.postgres.binaries import installation
 from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from haop.backup.changes import names
-from haop.postgres.binaries import installation
+from haop.clients.postgres.binaries import installation
 from tests import support
 from tests.backup.support import archived, take_backup, time_between_commits
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from haop.clients.postgres.connection import connected
 from haop.errors import HaopError
-from haop.postgres.connection import connected
 from tests import support
 from tests.backup.support import archived, await_archived, take_backup
 

@@ -16,9 +16,9 @@ import pytest
 import typer.main
 
 from haop.cli.app import app
+from haop.clients.postgres.binaries import Installation, installation
 from haop.cluster import Cluster
 from haop.model.config.spec import POSTGRES_VERSIONS
-from haop.postgres.binaries import Installation, installation
 from haop.project import load
 from haop.runtimes.local import preflight
 from haop.system.waiting import wait_until

@@ -23,10 +23,10 @@ import typer.main
 import haop as package
 from haop.cli.app import app
 from haop.cli.dialogue import Terminal, warning_if_interrupted
+from haop.clients.postgres.connection import Login
 from haop.cluster import Cluster
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
-from haop.postgres.connection import Login
 from haop.project import intent, load
 from haop.web.config import Web
 from tests import support

@@ -21,8 +21,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import psycopg
 import pytest
 
+from haop.clients.postgres.binaries import installation
 from haop.cluster import Cluster
-from haop.postgres.binaries import installation
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

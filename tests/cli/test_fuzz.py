@@ -24,11 +24,11 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.cli.output import console
+from haop.clients.postgres import binaries
 from haop.connect import psql
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
-from haop.postgres import binaries
 from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system import priority

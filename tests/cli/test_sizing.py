@@ -80,7 +80,7 @@ def test_hosts_are_asked_for_memory_and_disk_and_a_silent_one_gives_no_sizing(pr
         return SimpleNamespace(info=lambda: info, close=lambda: None)
 
     disks = {"h1": 100 * GB, "h2": 80 * GB, "h3": 32 * GB}
-    monkeypatch.setattr("haop.docker.engine.connect", connect)
+    monkeypatch.setattr("haop.clients.docker.engine.connect", connect)
     monkeypatch.setattr(sizing, "_free_disk", lambda root: disks.get(root.name))
     sized = {"shared_buffers": "1536MB", "max_wal_size": "2GB", "max_slot_wal_keep_size": "8GB"}
     assert settings_for_machine(sizing.measure(spec, project.root), 4) == sized, (

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from haop import __version__
-from haop.postgres.binaries import installation
+from haop.clients.postgres.binaries import installation
 from tests import support, terminal
 from tests.cli import test_readme as readme
 

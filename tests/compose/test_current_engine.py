@@ -75,7 +75,7 @@ volumes: {{data: {{}}}}
 
 NEWEST = """
 import sys
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.system.progress import NO_PROGRESS
 from haop.upgrade.images import pull_newest
 image = pull_newest(Containers("shop", None), sys.argv[1], NO_PROGRESS, may_pull=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.runtimes.compose import logs
 from tests.compose.stacks import docker
 

@@ -15,10 +15,10 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.engine import run_inside
+from haop.clients.docker.files import ContainerFiles
 from haop.cluster import Cluster
-from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import run_inside
-from haop.docker.files import ContainerFiles
 from haop.errors import HaopError
 from haop.model.config.sections import image_layout
 from tests import support

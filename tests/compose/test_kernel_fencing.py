@@ -12,9 +12,9 @@ from uuid import uuid4
 
 import pytest
 
+from haop.clients.docker import containers, kernel
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker import containers, kernel
-from haop.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.operations import failover

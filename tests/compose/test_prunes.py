@@ -8,8 +8,8 @@ from functools import partial
 
 import pytest
 
-from haop.docker.compose import build
-from haop.docker.containers import Containers
+from haop.clients.docker.compose import build
+from haop.clients.docker.containers import Containers
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
 from haop.system.files import built_image_tag, shipped

@@ -15,12 +15,12 @@ import psycopg
 import pytest
 import redis
 
+from haop.clients.postgres.connection import probe_startup
 from haop.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.spec import NODES_AT_LEAST, NODES_AT_MOST
 from haop.operations import render
 from haop.operations.init import InitOptions, initialise
-from haop.postgres.connection import probe_startup
 from haop.system.waiting import wait_until
 from tests import support
 from tests.compose import stacks

@@ -173,7 +173,7 @@ def test_container_that_keeps_ending_is_replaced(shop, folder, number):
 @pytest.mark.parametrize("is_direct", [True, False], ids=["root", "through Docker"])
 def test_deleted_source_of_a_mount_keeps_no_node_from_starting(shop, folder, monkeypatch, is_direct):
     if not is_direct:
-        monkeypatch.setattr("haop.docker.host_volume.HostVolume.of", lambda *_: None)
+        monkeypatch.setattr("haop.clients.docker.host_volume.HostVolume.of", lambda *_: None)
     (source := folder / "words.txt").write_text("one\n")
     shop.set("compose", "volumes", [f"{source}:/etc/words.txt:ro"])
     shop.run("up", "--yes")

@@ -10,8 +10,8 @@ import pytest
 from haop.application.declared import ComposeLocation
 from haop.backup.config import Archive
 from haop.backup.store.access import StoreAccess
-from haop.docker import file_workers
-from haop.docker.containers import Containers
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_backup import jobs, restore, timer
 from haop.file_backup.choice import Choice

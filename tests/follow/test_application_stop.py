@@ -10,8 +10,8 @@ import pytest
 
 from haop.application import services, stopping
 from haop.application.records import STOPPED_APPLICATION
-from haop.docker import other_project
-from haop.docker.other_project import Container, stop_order
+from haop.clients.docker import other_project
+from haop.clients.docker.other_project import Container, stop_order
 from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan, unpairing
 from haop.follow.application import lease

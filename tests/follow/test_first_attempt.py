@@ -4,8 +4,8 @@ import time
 
 import pytest
 
+from haop.clients.postgres import roles
 from haop.follow import findings, peer_files
-from haop.postgres import roles
 from haop.project import ENV, env_file, toml_text
 from haop.state.core import pairing
 from haop.state.core.pairing import PEER_FILES

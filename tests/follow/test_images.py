@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from haop.application import images, services
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.follow import serving
 from haop.follow.application import reporting, running_services, service_images, stale_services, starting
 from haop.follow.promotion_plan import PromotionKind, PromotionPlan

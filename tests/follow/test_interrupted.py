@@ -56,7 +56,7 @@ def follow_hint(machine):
 @pytest.mark.parametrize(
     ("function", "result", "reason"),
     [
-        ("haop.docker.engine.architecture", "riscv64", "has the architecture riscv64"),
+        ("haop.clients.docker.engine.architecture", "riscv64", "has the architecture riscv64"),
         ("shutil.disk_usage", SimpleNamespace(free=2**20), "the clone needs"),
     ],
 )

@@ -8,10 +8,10 @@ import pytest
 
 from haop.adoption import passwords as of_application
 from haop.adoption.records import AGREED_PASSWORDS
+from haop.clients.postgres import roles
+from haop.clients.postgres.accounts import Accounts
 from haop.follow import config_merge, passwords, peer_files, running_promotion
 from haop.follow.exchange import Exchange
-from haop.postgres import roles
-from haop.postgres.accounts import Accounts
 from haop.project import CONFIG, ENV
 from haop.state.core import pairing
 from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 import psycopg
 
+from haop.clients.postgres.connection import Login
 from haop.cluster import Cluster
-from haop.postgres.connection import Login
 from haop.system.waiting import wait_until
 from tests import support
 

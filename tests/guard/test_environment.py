@@ -11,10 +11,10 @@ import psutil
 import pytest
 
 import haop
+from haop.clients.postgres.binaries import installation
 from haop.guard import process
 from haop.guard.feature import FEATURE
 from haop.operations import status
-from haop.postgres.binaries import installation
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet

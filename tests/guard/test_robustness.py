@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from haop.clients.postgres.connection import Unanswered
 from haop.cluster import Cluster
 from haop.engines.nodes import observe_servers
 from haop.errors import HaopError
@@ -25,7 +26,6 @@ from haop.guard.probes import ProbeConnection, try_connect
 from haop.guard.problems import Problems
 from haop.operations import status
 from haop.operations.up import up
-from haop.postgres.connection import Unanswered
 from haop.project import guard_hold, intent
 from haop.system import pids
 from haop.system.waiting import wait_until

@@ -7,6 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
@@ -15,8 +17,6 @@ from haop.guard import process
 from haop.model.server import Role
 from haop.operations import status
 from haop.operations.up import up
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

@@ -12,11 +12,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from haop.clients.etcd import client
 from haop.cluster import Cluster
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.services import ETCD_IMAGE
 from haop.errors import HostUnreachable
-from haop.etcd import client
 from haop.model.config.sections import image_layout
 from haop.model.finding import Severity
 from haop.operations import status

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.clients.etcd import https
 from haop.cluster import Cluster
 from haop.engines.patroni.engine import PatroniEngine
-from haop.etcd import https
 from haop.model.health import Health
 from haop.model.service import State
 from haop.operations import desired_configuration, status

@@ -17,11 +17,11 @@ import pytest
 import yaml
 from psycopg.conninfo import make_conninfo
 
+from haop.clients.etcd import client
 from haop.cluster import Cluster
 from haop.engines.base import ignore_event
 from haop.engines.patroni import etcd_members, survey
 from haop.errors import Refused
-from haop.etcd import client
 from haop.model.config.hosts import PACES
 from haop.model.health import Health
 from haop.model.service import State

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
-from haop.docker.images import name_of
+from haop.clients.docker.images import name_of
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.errors import DeadlineExceeded
 from haop.guard import config as guard

@@ -10,9 +10,9 @@ import psycopg
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
+from haop.clients.postgres.binaries import installation
 from haop.errors import HaopError
 from haop.operations import status
-from haop.postgres.binaries import installation
 from haop.runtimes.local import preflight
 from haop.system.waiting import wait_until
 from tests import support

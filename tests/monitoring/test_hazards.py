@@ -8,14 +8,14 @@ from unittest.mock import patch
 
 import pytest
 
+from haop.clients.docker.examination import parse_data_directory
+from haop.clients.postgres import examine
+from haop.clients.postgres.connection import query
 from haop.cluster import hazards
-from haop.docker.examination import parse_data_directory
 from haop.errors import ConnectionFailed
 from haop.model.config.spec import Durability
 from haop.monitoring.alerts import OTHER, alert_of
 from haop.monitoring.snapshot import Sampler
-from haop.postgres import examine
-from haop.postgres.connection import query
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from haop.agent.transport import Response
+from haop.clients.etcd import client, https
 from haop.errors import ConnectionFailed
-from haop.etcd import client, https
 from haop.model.service import Endpoint
 from haop.monitoring import election, hosts
 from haop.monitoring.snapshot import HostNews, Sampler, Snapshot

@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.base import Salvage
@@ -20,8 +22,6 @@ from haop.engines.streaming.salvage import salvage_wal
 from haop.model.lsn import Lsn
 from haop.model.status import Reachable
 from haop.operations import failover, rejoin, status, switchover
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.runtimes.base import Data
 from haop.system.clock import SystemClock
 from haop.system.progress import NO_PROGRESS

@@ -19,10 +19,10 @@ from psycopg import sql
 from haop.check import compare
 from haop.check.results import Outcome
 from haop.check.run import check
+from haop.clients.postgres.binaries import installation
+from haop.clients.postgres.connection import connected, query
 from haop.cluster import Cluster
 from haop.operations.up import up
-from haop.postgres.binaries import installation
-from haop.postgres.connection import connected, query
 from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support

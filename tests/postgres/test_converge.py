@@ -16,6 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
+from haop.clients.postgres.connection import Login
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.ledger import Ledger
@@ -28,7 +29,6 @@ from haop.operations import failover, restart, up_steps
 from haop.operations import up as operation
 from haop.operations.down import down
 from haop.operations.status import Assessment
-from haop.postgres.connection import Login
 from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support

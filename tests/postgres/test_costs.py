@@ -25,7 +25,7 @@ NEVER_NEEDED = {
     "yaml",
     "haop.backup.repository",
     "haop.engines.patroni",
-    "haop.etcd",
+    "haop.clients.etcd",
     "haop.cli.commands.backup",
 }
 

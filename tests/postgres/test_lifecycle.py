@@ -10,6 +10,8 @@ from threading import Barrier
 
 import pytest
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.doctor.examination import examine
 from haop.model.finding import Gap, Severity
@@ -18,8 +20,6 @@ from haop.model.service import State
 from haop.operations import status
 from haop.operations.down import down
 from haop.operations.up import up
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import endless_up, support

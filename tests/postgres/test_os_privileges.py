@@ -23,13 +23,13 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from haop.clients.postgres.binaries import PROGRAMS, installation
 from haop.cluster import Cluster
 from haop.connect import dsn
 from haop.django.config import databases
 from haop.errors import HaopError, Refused
 from haop.guard import systemd
 from haop.operations import status
-from haop.postgres.binaries import PROGRAMS, installation
 from haop.project import load
 from haop.runtimes.local import processes
 from haop.system.waiting import wait_until

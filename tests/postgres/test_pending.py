@@ -2,8 +2,8 @@
 
 import threading
 
+from haop.clients.postgres import settings
 from haop.model.service import Endpoint
-from haop.postgres import settings
 from tests import support
 
 WRITE = "printf '%s\\n' max_wal_senders=22 logging_collector=off shared_buffers=16384kB >\"$PGDATA/patroni.conf\""

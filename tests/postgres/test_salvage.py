@@ -12,6 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
+from haop.clients.postgres.wal import Wal
 from haop.cluster import Cluster
 from haop.engines import nodes
 from haop.engines.streaming.failover import PromotionPolicy
@@ -23,9 +26,6 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import AcceptedLoss
 from haop.model.status import Reachable
 from haop.operations import failover, rejoin, status
-from haop.postgres import replication
-from haop.postgres.connection import connected
-from haop.postgres.wal import Wal
 from haop.project import load_folder, losses
 from haop.state.core.failover import OPEN_LOSSES
 from haop.system.waiting import wait_until
@@ -84,8 +84,8 @@ def diverge(cluster: Cluster, *, rows: int = ROWS, wal_mb: int = 0) -> tuple[str
 
 
 def _flushed(cluster: Cluster, name: str) -> tuple[Lsn, Sequence[Reachable]]:
-    from haop.postgres import replication
-    from haop.postgres.connection import connected
+    from haop.clients.postgres import replication
+    from haop.clients.postgres.connection import connected
 
     with connected(cluster.runtime.endpoint(name), cluster.accounts.admin) as connection:
         return replication.flush_lsn(connection), cluster.engine.observe().standbys

@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
+from haop.clients.postgres import connection
 from haop.cluster import Cluster
 from haop.errors import ConnectionFailed
 from haop.model.status import NoAnswer
-from haop.postgres import connection
 from tests import support
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from haop.clients.postgres.wal import Wal, WalLayout
 from haop.model.lsn import Lsn
-from haop.postgres.wal import Wal, WalLayout
 from tests import support
 from tests.postgres.test_wal import PAGE, SEGMENT, Server, reader
 from tests.shell import BACKUP, NODE, call

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from haop.clients.postgres import control
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.ledger import Ledger
@@ -18,7 +19,6 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.health import Health
 from haop.operations import status, switchover
 from haop.operations.up import up
-from haop.postgres import control
 from haop.project import intent
 from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until

@@ -11,11 +11,11 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from haop.cli.app import app
+from haop.clients.postgres.binaries import installation
 from haop.cluster import Cluster
 from haop.doctor.checks.unreplicated import UNREPLICATED
 from haop.doctor.examination import examine
 from haop.model.finding import Finding
-from haop.postgres.binaries import installation
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import NEWEST, OLDEST, require

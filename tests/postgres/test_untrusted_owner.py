@@ -13,9 +13,9 @@ from psycopg import sql
 from haop.check import compare
 from haop.check.results import Outcome, TableName
 from haop.check.run import check
+from haop.clients.postgres.connection import BoundedConnection
 from haop.cluster import Cluster
 from haop.drills import queries
-from haop.postgres.connection import BoundedConnection
 from tests import support
 from tests.conftest import Haop
 from tests.support import Quiet

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from haop.clients.postgres import control
+from haop.clients.postgres.wal import Wal, WalLayout
 from haop.model.lsn import Lsn
 from haop.model.versions import POSTGRES_VERSIONS, VERSIONS, UnknownFormat
-from haop.postgres import control
-from haop.postgres.wal import Wal, WalLayout
 from haop.runtimes.local import preflight
 from haop.system.programs import run
 from tests import support

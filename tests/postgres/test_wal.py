@@ -9,9 +9,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from haop.clients.postgres import control
+from haop.clients.postgres.wal import UnreadableWalError, Wal, WalLayout, crc32c
 from haop.model.lsn import Lsn
-from haop.postgres import control
-from haop.postgres.wal import UnreadableWalError, Wal, WalLayout, crc32c
 from haop.runtimes.local import preflight
 from haop.system.programs import run
 from tests import support

@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from dotenv import dotenv_values
 
+from haop.clients.postgres.roles import password_matches
 from haop.cluster import Cluster
-from haop.postgres.roles import password_matches
 from haop.project import load
 from tests import support
 from tests.cli.test_watch import Terminal

@@ -5,10 +5,10 @@ import threading
 
 import pytest
 
+from haop.clients.postgres import log
 from haop.guard.problems import describe_error
 from haop.model.config.hosts import WATCHER
 from haop.model.text import one_line
-from haop.postgres import log
 from haop.report import logs, parts
 from haop.report.redaction import Redactor
 from tests.report import forms, leaks, problems, report

@@ -6,6 +6,9 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any, NoReturn
 
+from haop.clients.postgres import observe
+from haop.clients.postgres.accounts import Accounts
+from haop.clients.postgres.connection import connected
 from haop.errors import ConnectionFailed, Refused
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
@@ -14,9 +17,6 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus, NodeStatus, Reachable, Unreachable
-from haop.postgres import observe
-from haop.postgres.accounts import Accounts
-from haop.postgres.connection import connected
 from haop.project import Project, Secrets
 from haop.runtimes.base import Runtime
 from haop.system.clock import SYSTEM_CLOCK

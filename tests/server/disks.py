@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.docker.compose import build
+from haop.clients.docker.compose import build
 from haop.guard import config
 from haop.system import package
 from haop.system.programs import run

@@ -16,9 +16,9 @@ from typing import Any, ClassVar
 
 import psycopg
 
+from haop.clients.postgres.connection import Login, connected
 from haop.cluster import Cluster
 from haop.errors import HaopError
-from haop.postgres.connection import Login, connected
 from tests import support
 from tests.soak import steps
 from tests.soak.histories import Event, History, Kind, Role, Step, Until

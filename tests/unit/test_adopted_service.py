@@ -8,8 +8,8 @@ import yaml
 from haop.adoption import memory, plan
 from haop.application import markers, override_file, override_text
 from haop.cli.output import adopt as results
+from haop.clients.docker.engine import address_pool_hint
 from haop.cluster import busy_clients
-from haop.docker.engine import address_pool_hint
 from haop.errors import HaopError, Refused
 from haop.file_sync import compose_files
 from haop.operations.init import write_project

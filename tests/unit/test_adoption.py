@@ -25,11 +25,11 @@ from haop.application.adoption_record import AdoptedVolume, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.cli.output import adopt as results
+from haop.clients.postgres.roles import password_matches, verifier
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
 from haop.operations.init import Protection
-from haop.postgres.roles import password_matches, verifier
 from haop.project import env_file, rendering
 
 OLD = OldContainer(

@@ -4,9 +4,9 @@ import pytest
 
 from haop.application import logins
 from haop.cli.output.follow import drilled
+from haop.clients.postgres import roles
 from haop.follow.application.readiness import Problem, Readiness
 from haop.follow.drill import FollowerDrillResult
-from haop.postgres import roles
 
 VERIFIERS = {"shop": roles.verifier("n$w")}
 

@@ -6,8 +6,8 @@ from unittest.mock import MagicMock, Mock
 import pytest
 from docker.errors import NotFound
 
-from haop.docker import definitions, images
-from haop.docker.containers import Containers
+from haop.clients.docker import definitions, images
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.model.service import State
 from haop.runtimes.compose import state_volume

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 import requests
 
-from haop.docker.files import ContainerFiles, VolumeCache
-from haop.docker.host_volume import DirectAccessError
+from haop.clients.docker.files import ContainerFiles, VolumeCache
+from haop.clients.docker.host_volume import DirectAccessError
 from haop.errors import HaopError
 from haop.runtimes import kept_wal
 from haop.runtimes.compose.fence import ContainerFence

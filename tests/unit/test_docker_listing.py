@@ -7,8 +7,8 @@ import pytest
 from docker.errors import NotFound
 
 from haop.adoption.container import OldContainerClient
-from haop.docker import selinux, volumes
-from haop.docker.containers import Containers
+from haop.clients.docker import selinux, volumes
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.runtimes.compose import preflight
 from tests import support

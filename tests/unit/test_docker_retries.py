@@ -6,7 +6,7 @@ import pytest
 from docker.errors import APIError
 from requests import Response
 
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from tests.clock import FakeClock
 

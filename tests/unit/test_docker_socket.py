@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 import docker
 import pytest
 
-from haop.docker.engine import _mend_sdk, translate_errors
-from haop.docker.socket_client import SocketClient
+from haop.clients.docker.engine import _mend_sdk, translate_errors
+from haop.clients.docker.socket_client import SocketClient
 from haop.errors import HaopError, HostUnreachable
 
 

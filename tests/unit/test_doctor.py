@@ -13,6 +13,7 @@ from rich.console import Console
 
 from haop.backup.config import Archive
 from haop.cli.output import doctor, show
+from haop.clients.postgres.connection import error_summary
 from haop.doctor import fixes
 from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.checks.cluster import CLUSTER
@@ -38,7 +39,6 @@ from haop.model.health import Health
 from haop.model.service import DiskFacts
 from haop.model.settings import PendingSetting
 from haop.operations.status import Assessment
-from haop.postgres.connection import error_summary
 from haop.project import Project, Secrets
 from haop.system.clock import SYSTEM_CLOCK
 from haop.web.config import Passwords, Redis, Web

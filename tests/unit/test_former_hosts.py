@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.docker import placeholder_containers
+from haop.clients.docker import placeholder_containers
 from haop.runtimes.hosts import deployment, ssh
 
 pytestmark = pytest.mark.quick

@@ -9,12 +9,12 @@ import pytest
 from docker.errors import APIError
 
 import haop
-from haop.docker.engine import translate_errors
-from haop.docker.port_errors import PortInUse, RulesRemoved
+from haop.clients.docker.engine import translate_errors
+from haop.clients.docker.port_errors import PortInUse, RulesRemoved
+from haop.clients.postgres.log import rejected_settings
 from haop.errors import CommandFailed, HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, OnlyUp, only_up
-from haop.postgres.log import rejected_settings
 from haop.system import programs
 from tests.unit.hint_sources import Sources, is_declaration, named_commands
 

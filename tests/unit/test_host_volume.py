@@ -6,7 +6,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from haop.docker.host_volume import DirectAccessError, HostVolume
+from haop.clients.docker.host_volume import DirectAccessError, HostVolume
 
 DATA = PurePosixPath("/var/lib/postgresql/data")
 

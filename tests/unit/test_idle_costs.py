@@ -13,9 +13,10 @@ from unittest.mock import Mock
 import pytest
 from cryptography import x509
 
+from haop.clients.docker import examination
+from haop.clients.docker.host_volume import HostVolume
+from haop.clients.postgres.connection import Unanswered
 from haop.cluster.certificate_expiry import not_after
-from haop.docker import examination
-from haop.docker.host_volume import HostVolume
 from haop.engines.streaming import members
 from haop.errors import HaopError
 from haop.guard import probes
@@ -23,7 +24,6 @@ from haop.guard.observations import ClientAccepted, Miss
 from haop.guard.problems import Problems
 from haop.model.config.endpoint import ProxySpec
 from haop.model.status import NoAnswer
-from haop.postgres.connection import Unanswered
 from haop.project import certificates
 from haop.system import package
 from haop.system.files import shipped

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 import yaml
 
+from haop.clients.docker import libpq
 from haop.cluster import Cluster
-from haop.docker import libpq
 from haop.operations.init import InitOptions, initialise
 from haop.project.loading import load
 from haop.system.files import shipped

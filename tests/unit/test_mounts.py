@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.docker import mounts
+from haop.clients.docker import mounts
 
 SOURCES = {"/etc/words.txt": "/srv/shop/data", "/archive": "/data"}
 

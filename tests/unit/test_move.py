@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from haop.cli.output.move import result
-from haop.docker import helpers
+from haop.clients.docker import helpers
 from haop.endpoint import findings, rehearsal
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint

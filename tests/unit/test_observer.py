@@ -2,10 +2,10 @@
 
 import time
 
+from haop.clients.postgres.connection import Login
 from haop.drills.ledger import Ledger
 from haop.drills.stage import Observer
 from haop.model.server import Role
-from haop.postgres.connection import Login
 
 
 def test_last_answer_of_a_dead_primary_is_no_split_brain() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
-from haop.docker.compose import Compose
+from haop.clients.docker.compose import Compose
 from haop.errors import CommandFailed
 from haop.model.service import Service
 

@@ -9,7 +9,7 @@ from io import FileIO
 
 import pytest
 
-from haop.docker import kernel
+from haop.clients.docker import kernel
 from haop.system import pidfd
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has pidfds")  # from 5.3 on

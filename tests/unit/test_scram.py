@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from haop.postgres.roles import is_verifier, password_matches, verifier
+from haop.clients.postgres.roles import is_verifier, password_matches, verifier
 
 
 @pytest.fixture(scope="module")

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from haop.backup.repository import History
+from haop.clients.postgres.observe import parse_timeline_history
+from haop.clients.postgres.wal import WalLayout
 from haop.model.lsn import Lsn
-from haop.postgres.observe import parse_timeline_history
-from haop.postgres.wal import WalLayout
 from tests.shell import BACKUP, NODE, call
 
 SEGMENT = 2**24

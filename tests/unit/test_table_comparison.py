@@ -2,8 +2,8 @@
 
 from haop.check.compare import TableComparison
 from haop.check.results import NotRead, TableName
+from haop.clients.postgres.connection import Login
 from haop.model.service import Endpoint
-from haop.postgres.connection import Login
 
 
 class Counted(TableName):

@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from haop.docker.base_image import ImageHistory
+from haop.clients.docker.base_image import ImageHistory
 from haop.system.files import shipped
 from haop.upgrade.records import Programs
 from tests import support

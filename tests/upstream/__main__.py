@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 
 import haop
-from haop.docker.engine import connect
+from haop.clients.docker.engine import connect
 from haop.errors import HaopError
 from tests.upstream import report
 from tests.upstream.images import IMAGES, NoImageForArchitecture

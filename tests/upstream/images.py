@@ -5,7 +5,7 @@ from pathlib import PurePosixPath
 
 import docker
 
-from haop.docker.engine import architecture
+from haop.clients.docker.engine import architecture
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -8,7 +8,7 @@ from typing import Self
 from haop.backup.config import Offsite
 from haop.backup.service import concise_errors
 from haop.backup.store.access import StoreAccess
-from haop.docker import engine, script_container
+from haop.clients.docker import engine, script_container
 from haop.errors import Refused
 from haop.project import Project, rendering
 from haop.system import programs

@@ -11,10 +11,10 @@ from psycopg import sql
 
 from haop.backup.tables.manifest import RELATIONS, Item, Manifest, TableDump
 from haop.backup.tables.spelling import keep_varchar_lists
+from haop.clients.postgres import roles as scram
+from haop.clients.postgres.connection import BoundedConnection, Login, connected, error_summary, query
 from haop.errors import HaopError
 from haop.model.service import Endpoint
-from haop.postgres import roles as scram
-from haop.postgres.connection import BoundedConnection, Login, connected, error_summary, query
 
 _ROLE_SECONDS = 600.0  # to reassign or drop thousands of tables
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from haop.backup.identifiers import format_table_name
+from haop.clients.postgres.connection import BoundedConnection, query
 from haop.errors import HaopError
-from haop.postgres.connection import BoundedConnection, query
 
 RELATIONS = frozenset({"TABLE", "VIEW", "MATERIALIZED VIEW"})
 

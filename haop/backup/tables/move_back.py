@@ -8,8 +8,8 @@ from haop.backup.tables import load
 from haop.backup.tables.manifest import Item, Manifest, Names, Step
 from haop.backup.tables.moves import Moves, plan_moves
 from haop.backup.tables.steps import StepChoice, facts_to_check, rights_in
+from haop.clients.postgres.connection import BoundedConnection, query
 from haop.errors import HaopError
-from haop.postgres.connection import BoundedConnection, query
 
 _IN_PATH = "PATH "  # with a schema: the fact that it is in the search path
 _ADDRESS = """

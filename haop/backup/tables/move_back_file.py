@@ -7,9 +7,9 @@ from haop.backup.tables.load import checksum_query
 from haop.backup.tables.manifest import RELATIONS, Item, Step
 from haop.backup.tables.move_back import MoveBack
 from haop.backup.tables.spelling import keep_varchar_lists
+from haop.clients.postgres.connection import query
 from haop.model.settings import session_settings
 from haop.model.text import escape_controls
-from haop.postgres.connection import query
 
 _SETTINGS = {
     "lock_timeout": "500ms",  # less than deadlock_timeout, so that the application wins a deadlock

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from haop.backup.tables.manifest import Item
-from haop.postgres.connection import BoundedConnection, query
+from haop.clients.postgres.connection import BoundedConnection, query
 
 
 class Original(NamedTuple):

@@ -15,8 +15,8 @@ from haop.backup.undo.changes import ROWS_PER_TABLE, Action, Changes, all_of, an
 from haop.backup.undo.reuse import Marks, files_query, parse_marks, steps_query
 from haop.backup.undo.scope import Scope
 from haop.backup.undo.tables import Column, Table, members_query
+from haop.clients.postgres.connection import BoundedConnection, query
 from haop.errors import HaopError
-from haop.postgres.connection import BoundedConnection, query
 
 _STEM_BYTES = 40  # a name has at most 63
 

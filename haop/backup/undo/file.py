@@ -10,7 +10,7 @@ from haop.backup.undo import conflicts, writes
 from haop.backup.undo.changes import Action, Changes
 from haop.backup.undo.reuse import Position, Reuse
 from haop.backup.undo.tables import Description
-from haop.postgres.connection import query
+from haop.clients.postgres.connection import query
 
 _FEW_ROWS = 5_000  # the changes have no index, so with more of them a nested loop could take for ever
 _TO_CHECK = (

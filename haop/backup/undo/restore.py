@@ -23,12 +23,12 @@ from haop.backup.undo.comparison import ColumnsChanged, Comparison, dump_script
 from haop.backup.undo.file import Undo
 from haop.backup.undo.scope import Request, Scope
 from haop.backup.undo.tables import Description, Table, describe
+from haop.clients.postgres.connection import BoundedConnection, connected, query
 from haop.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.postgres.connection import BoundedConnection, connected, query
 from haop.project.audit import audited
 from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from haop.backup.identifiers import format_table_name
-from haop.postgres.connection import BoundedConnection, query
+from haop.clients.postgres.connection import BoundedConnection, query
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

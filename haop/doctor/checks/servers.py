@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from functools import partial
 
+from haop.clients.postgres import roles
 from haop.cluster.hazards import REWRITE_HBA
 from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
@@ -12,7 +13,6 @@ from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.server import Slot
-from haop.postgres import roles
 from haop.project import Secrets
 
 _check = partial(checking, Group.SERVERS)

@@ -2,11 +2,11 @@
 
 from functools import partial
 
+from haop.clients.postgres.replication import without_own_overrides
 from haop.cluster.hazards import reset_command, setting_hint
 from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
 from haop.model.hint import Hint
-from haop.postgres.replication import without_own_overrides
 
 _check = partial(checking, Group.SERVERS)
 

@@ -7,6 +7,8 @@ from haop.backup import choice
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.cluster import Cluster
 from haop.drills import queries
 from haop.drills.feature import client_login
@@ -14,8 +16,6 @@ from haop.drills.ledger import Ledger, Outcome, Restoration
 from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
 from haop.errors import HaopError, Refused
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from haop.agent.transport import Response
+from haop.clients.etcd import client, https
 from haop.engines.nodes import Nodes
 from haop.engines.patroni import services
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.etcd import client, https
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service, State

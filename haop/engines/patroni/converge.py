@@ -8,6 +8,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 from haop import features
+from haop.clients.etcd import client
+from haop.clients.postgres import settings
 from haop.engines import primary_setup
 from haop.engines.base import REJOIN_SECONDS
 from haop.engines.nodes import observe_after_stall, verify_replay
@@ -24,12 +26,10 @@ from haop.engines.patroni import (
 )
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.etcd import client
 from haop.model.config.hosts import TUNNEL
 from haop.model.hint import Hint, only_up
 from haop.model.service import Kind, Service, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, no_primary_error, refusal_hint
-from haop.postgres import settings
 from haop.project import guard_hold
 from haop.project.audit import record
 from haop.runtimes.hosts.deployment import Orphan

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from haop.clients.etcd import client
+from haop.clients.postgres import settings
 from haop.engines.patroni import etcd_members
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
-from haop.etcd import client
 from haop.model.hint import Hint
-from haop.postgres import settings
 from haop.project.audit import record
 from haop.system.waiting import wait_until
 

@@ -9,12 +9,12 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from haop.clients.etcd import client
 from haop.engines.patroni import dynamic_configuration, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import DataDirectory, EtcdKeys, Survey
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
-from haop.etcd import client
 from haop.model.hint import Hint
 from haop.model.service import Service, State
 from haop.model.status import ClusterStatus, Unreachable

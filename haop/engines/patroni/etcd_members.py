@@ -8,9 +8,9 @@ from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from haop.clients.etcd import client, https
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
-from haop.etcd import client, https
 from haop.model.config.hosts import VOTER
 from haop.model.hint import Hint
 from haop.model.service import Endpoint, Service, State

@@ -8,11 +8,11 @@ import secrets
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 
+from haop.clients.etcd import client
 from haop.engines.patroni import election, etcd_members
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.etcd_members import Member
 from haop.errors import ConnectionFailed, DeadlineExceeded, Refused
-from haop.etcd import client
 from haop.model.config.hosts import PACES, VOTER
 from haop.model.hint import Hint
 from haop.model.service import Service, State

@@ -5,12 +5,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from haop.clients.etcd import client
+from haop.clients.etcd.client import Health
+from haop.clients.etcd.https import SECONDS
 from haop.engines.patroni import cuts, etcd_members, lag, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HostUnreachable, Refused
-from haop.etcd import client
-from haop.etcd.client import Health
-from haop.etcd.https import SECONDS
 from haop.model.config.hosts import TUNNEL, VOTER
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity, not_examined

@@ -11,13 +11,13 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any
 
+from haop.clients.etcd import client
 from haop.engines.base import EventCallback, Switch
 from haop.engines.patroni import dynamic_configuration, etcd_members, reported_loss, shutdown, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.roles import await_primary
 from haop.engines.patroni.survey import EtcdKeys
 from haop.errors import ConnectionFailed, HostUnreachable, Refused
-from haop.etcd import client
 from haop.model.config.hosts import VOTER
 from haop.model.hint import Hint
 from haop.model.service import State

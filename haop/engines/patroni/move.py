@@ -5,6 +5,8 @@ Until the takeover it is a Patroni standby cluster: its leader replicates from t
 
 from pathlib import PurePosixPath
 
+from haop.clients.postgres import control, replication
+from haop.clients.postgres.connection import connected
 from haop.engines.nodes import await_final_record
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
@@ -17,8 +19,6 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint, Kind
 from haop.model.status import ClusterStatus
-from haop.postgres import control, replication
-from haop.postgres.connection import connected
 from haop.project import moved
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress

@@ -4,9 +4,9 @@ import math
 from contextlib import suppress
 
 from haop.agent.pause_timer import FLAG, KEY
+from haop.clients.etcd import client
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError, Refused
-from haop.etcd import client
 from haop.model.config.hosts import WATCHER
 from haop.model.hint import Hint
 from haop.model.service import State

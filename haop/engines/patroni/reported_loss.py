@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from haop.agent.wal_saver import commits_waited
+from haop.clients.etcd import client
 from haop.engines.patroni import survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError
-from haop.etcd import client
 from haop.project import losses, shared_losses
 from haop.state.core.failover import Loss
 

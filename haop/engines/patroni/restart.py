@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable
 
+from haop.clients.postgres import settings
 from haop.engines.base import REJOIN_SECONDS, EventCallback
 from haop.engines.patroni import dynamic_configuration
 from haop.engines.patroni.control import PatroniNodes
@@ -11,7 +12,6 @@ from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.hint import only_up
 from haop.model.service import State
 from haop.model.settings import Restarts
-from haop.postgres import settings
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

@@ -7,16 +7,16 @@ written to etcd first: the next `haop up`, from any machine, completes it before
 import shlex
 from pathlib import PurePosixPath
 
+from haop.clients.etcd import client
+from haop.clients.postgres import control
 from haop.engines.patroni import election, survey
 from haop.engines.patroni.control import PatroniNodes
 from haop.engines.patroni.services import dynamic
 from haop.engines.patroni.survey import run_on_volume
 from haop.errors import HaopError
-from haop.etcd import client
 from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.postgres import control
 from haop.runtimes.base import RESTORED
 from haop.system.clock import SYSTEM_CLOCK
 

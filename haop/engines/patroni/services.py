@@ -9,7 +9,8 @@ from typing import Any
 
 from haop import features
 from haop.agent import maintenance
-from haop.etcd import https
+from haop.clients.etcd import https
+from haop.clients.postgres.roles import READER
 from haop.model import admission, authentication
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.hosts import (
@@ -28,7 +29,6 @@ from haop.model.config.sections import image_layout, max_connections
 from haop.model.config.spec import ClusterSpec, Durability, NodeSpec, node_image, slot_of
 from haop.model.service import Endpoint, Kind, Service, Volume
 from haop.model.versions import VERSIONS
-from haop.postgres.roles import READER
 from haop.project import Secrets, certificates, rendering, template_values
 from haop.runtimes.hosts.init_scripts import FAILURE
 from haop.system import package

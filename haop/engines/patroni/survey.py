@@ -10,10 +10,11 @@ from pathlib import PurePosixPath
 from typing import Any
 from urllib.parse import urlsplit
 
-from haop.docker.helpers import run_isolated
+from haop.clients.docker.helpers import run_isolated
+from haop.clients.etcd import client
+from haop.clients.postgres import control, observe
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import HaopError, HostUnreachable, Refused
-from haop.etcd import client
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
@@ -21,7 +22,6 @@ from haop.model.history import History, most_advanced_first
 from haop.model.lsn import Lsn
 from haop.model.promotion import AcceptedLoss, Confirmations, KnownWal, Verdict, may_promote
 from haop.model.service import State
-from haop.postgres import control, observe
 from haop.project import losses
 from haop.state.core.failover import Loss
 

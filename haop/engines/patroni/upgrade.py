@@ -7,10 +7,10 @@ operators' machines that an upgrade is in the middle, and afterwards which versi
 import platform
 from contextlib import suppress
 
+from haop.clients.etcd import client
 from haop.engines.patroni import dynamic_configuration, election, etcd_members, etcd_quorum, shutdown
 from haop.engines.patroni.control import PatroniNodes
 from haop.errors import ConnectionFailed, HaopError, Refused
-from haop.etcd import client
 from haop.model.config.hosts import WATCHER
 from haop.model.server import Role
 from haop.model.service import State

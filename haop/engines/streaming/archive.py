@@ -4,12 +4,12 @@ from collections.abc import Generator, Sequence
 from contextlib import closing
 from pathlib import PurePosixPath
 
+from haop.clients.postgres import control
+from haop.clients.postgres.replication import StandbyPosition
+from haop.clients.postgres.wal import UnreadableWalError, Wal, WalLayout
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.versions import UnknownFormat
-from haop.postgres import control
-from haop.postgres.replication import StandbyPosition
-from haop.postgres.wal import UnreadableWalError, Wal, WalLayout
 from haop.runtimes.base import Data
 
 _WAL = PurePosixPath("pg_wal")

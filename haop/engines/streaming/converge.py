@@ -5,6 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import BoundedConnection
+from haop.clients.postgres.settings import with_user
 from haop.engines import blindness, primary_setup
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.nodes import have_started, verify_replay
@@ -17,9 +20,6 @@ from haop.errors import DeadlineExceeded, Degraded, HaopError, NodeEnded, NoPrim
 from haop.model.server import Role
 from haop.model.service import Service, ServiceState, State
 from haop.model.status import FULL, ClusterStatus, Unreachable, blocked_ports_message, no_primary_error, refusal_hint
-from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection
-from haop.postgres.settings import with_user
 from haop.project import claims, guard_hold, intent
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

@@ -17,6 +17,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Self
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import BoundedConnection
 from haop.engines.base import ARCHIVED, EventCallback, Promotion, Salvage, ignore_event
 from haop.engines.streaming import candidates, hints, promotions, recovery, unconfirmed_standbys
 from haop.engines.streaming.archive import ArchivedWal
@@ -31,8 +33,6 @@ from haop.model.server import Role
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
 from haop.model.status import ClusterStatus, Reachable, Unreachable, refusal_hint, refusal_message, replaced_data_error
-from haop.postgres import replication
-from haop.postgres.connection import BoundedConnection
 from haop.project import losses
 from haop.project.audit import record
 from haop.state.core.failover import Loss

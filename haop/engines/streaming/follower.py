@@ -1,5 +1,7 @@
 """The one node of a follower: a standby of the cluster on another machine. Its script finds that through the link."""
 
+from haop.clients.postgres import replication
+from haop.clients.postgres.connection import connected
 from haop.engines.base import REJOIN_SECONDS, ignore_event
 from haop.engines.streaming import recovery
 from haop.engines.streaming.members import Members
@@ -7,8 +9,6 @@ from haop.errors import ConnectionFailed, NodeEnded
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import FULL, Reachable
-from haop.postgres import replication
-from haop.postgres.connection import connected
 from haop.system.waiting import WorkProbe, wait_until
 
 # The lost cluster may have had failovers that this node has not seen. Two timelines with one number cannot be rewound.

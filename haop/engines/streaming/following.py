@@ -3,6 +3,8 @@
 from contextlib import suppress
 from pathlib import PurePosixPath
 
+from haop.clients.postgres import control, observe
+from haop.clients.postgres.settings import upstream_in
 from haop.engines.streaming.members import Members
 from haop.errors import HaopError, NodeEnded, NoPrimary, PrimaryChanged
 from haop.model.hint import Hint
@@ -10,8 +12,6 @@ from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus, NoAnswer, NodeStatus, Reachable, Unreachable, history_includes
-from haop.postgres import control, observe
-from haop.postgres.settings import upstream_in
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

@@ -6,6 +6,8 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
+from haop.clients.postgres import control, observe, replication
+from haop.clients.postgres.connection import BoundedConnection
 from haop.engines import discarded_wal
 from haop.engines.base import DiskState, EventCallback, Promotion
 from haop.engines.streaming import converge, following, recovery, unconfirmed_standbys
@@ -19,8 +21,6 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import AcceptedLoss
 from haop.model.server import Role, Slot
 from haop.model.status import ClusterStatus, Reachable
-from haop.postgres import control, observe, replication
-from haop.postgres.connection import BoundedConnection
 from haop.project import claims, guard_hold, losses
 from haop.system.progress import NO_PROGRESS
 

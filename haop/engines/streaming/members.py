@@ -14,6 +14,10 @@ from datetime import datetime
 from itertools import islice, takewhile
 from pathlib import Path, PurePosixPath
 
+from haop.clients.postgres import control, replication
+from haop.clients.postgres.accounts import Accounts
+from haop.clients.postgres.connection import BoundedConnection
+from haop.clients.postgres.settings import with_endpoint
 from haop.engines.base import EventCallback
 from haop.engines.nodes import Nodes
 from haop.engines.streaming import promotions, unconfirmed_standbys
@@ -32,10 +36,6 @@ from haop.model.server import Role
 from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
 from haop.model.settings import ARCHIVE, eligible_sync_names
 from haop.model.status import ClusterStatus, Reachable, have_unrelated_timelines, no_primary_error
-from haop.postgres import control, replication
-from haop.postgres.accounts import Accounts
-from haop.postgres.connection import BoundedConnection
-from haop.postgres.settings import with_endpoint
 from haop.project import Project, Secrets, applied, claims
 from haop.runtimes.base import STOP_SECONDS, Data, Runtime
 from haop.system.clock import SYSTEM_CLOCK

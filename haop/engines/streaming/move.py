@@ -1,5 +1,6 @@
 """`haop move` on a streaming cluster: retire it for another cluster, or take over from that cluster again."""
 
+from haop.clients.postgres.connection import connected
 from haop.engines.base import ignore_event
 from haop.engines.nodes import await_final_record
 from haop.engines.streaming import candidates
@@ -10,7 +11,6 @@ from haop.model.lsn import Lsn
 from haop.model.promotion import most_advanced, standby_wal
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
-from haop.postgres.connection import connected
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from contextlib import suppress
 
+from haop.clients.postgres import control, replication
 from haop.engines.streaming import candidates, following, hints
 from haop.engines.streaming.members import Members
 from haop.errors import DeadlineExceeded, HaopError, NodeEnded, NoPrimary, Refused
@@ -11,7 +12,6 @@ from haop.model.promotion import AcceptedLoss
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
-from haop.postgres import control, replication
 from haop.system.waiting import wait_until
 
 _ANSWER_SECONDS = 60.0

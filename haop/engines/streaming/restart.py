@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 
+from haop.clients.postgres import settings
 from haop.engines import work
 from haop.engines.base import REJOIN_SECONDS, EventCallback, ignore_event
 from haop.engines.nodes import verify_replay
@@ -14,7 +15,6 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.settings import PendingSetting, Restarts
 from haop.model.status import ClusterStatus, Reachable, no_primary_error
-from haop.postgres import settings
 from haop.project import claims, guard_hold
 from haop.project.audit import record
 from haop.system.progress import Progress

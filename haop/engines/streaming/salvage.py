@@ -8,14 +8,14 @@ from collections.abc import Generator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from haop.clients.postgres import control, observe, replication
+from haop.clients.postgres.connection import BoundedConnection
+from haop.clients.postgres.replication import StandbyPosition
+from haop.clients.postgres.wal import Source, UnreadableWalError, Wal, WalLayout
 from haop.engines.base import Salvage
 from haop.errors import HaopError
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.postgres import control, observe, replication
-from haop.postgres.connection import BoundedConnection
-from haop.postgres.replication import StandbyPosition
-from haop.postgres.wal import Source, UnreadableWalError, Wal, WalLayout
 from haop.runtimes.base import Files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until

@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cached_property, partial
 
+from haop.clients.postgres import replication
 from haop.engines import work
 from haop.engines.base import REJOIN_SECONDS, EventCallback, Switch, ignore_event
 from haop.engines.nodes import choose
@@ -16,7 +17,6 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import ClusterStatus, Reachable
-from haop.postgres import replication
 from haop.project import claims, guard_hold, intent
 from haop.project.audit import audited
 from haop.system.progress import Progress

@@ -22,6 +22,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Protocol
 
+from haop.clients.postgres import observe, replication
+from haop.clients.postgres.connection import BoundedConnection, Login, connected
 from haop.engines.base import QUIET_SECONDS
 from haop.engines.streaming import unconfirmed_standbys
 from haop.engines.streaming.members import Members
@@ -32,8 +34,6 @@ from haop.model.server import Sender
 from haop.model.service import Endpoint, State
 from haop.model.settings import ARCHIVE, eligible_sync_names, synchronous_standby_names
 from haop.model.status import ClusterStatus, Reachable
-from haop.postgres import observe, replication
-from haop.postgres.connection import BoundedConnection, Login, connected
 from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until

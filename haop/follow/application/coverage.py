@@ -8,7 +8,7 @@ from haop.application.declared import ComposeLocation
 from haop.application.mount_names import is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override_record import override_of
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_sync import survey, synced_mounts
 from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts

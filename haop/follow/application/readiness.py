@@ -9,9 +9,9 @@ from typing import Any
 
 from haop.application import compose_project, logins, override_record, override_text, start_command
 from haop.application.override import Override
+from haop.clients.docker import volumes
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.cluster import Cluster
-from haop.docker import volumes
-from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
 from haop.file_sync import findings, sync_status

@@ -11,8 +11,8 @@ from haop.application import data_mounts, images, stopping
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override import Override
 from haop.application.override_record import override_of
-from haop.docker import other_project
-from haop.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.clients.docker import other_project
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
 from haop.file_sync.records import SyncedMounts

@@ -12,7 +12,7 @@ from typing import Any
 from haop.application import images, without_override
 from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.follow import image_transfer
 from haop.follow.application import running_services

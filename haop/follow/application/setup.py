@@ -9,9 +9,9 @@ from haop.application import compose_project, data_mounts, mount_names, override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override_record import override_of
+from haop.clients.docker import helpers
+from haop.clients.docker.containers import Containers
 from haop.cluster import Cluster
-from haop.docker import helpers
-from haop.docker.containers import Containers
 from haop.errors import HaopError, Refused
 from haop.file_sync import containers, plan, private_parents, sizes, survey
 from haop.file_sync.plan import SyncPlan

@@ -5,8 +5,8 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from haop.application import data_mounts, images
 from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
-from haop.docker import other_project
-from haop.docker.containers import Containers
+from haop.clients.docker import other_project
+from haop.clients.docker.containers import Containers
 from haop.follow.application.service_images import SourceImage
 from haop.follow.records import STALE_SERVICES, StaleService, StaleServices
 from haop.model.finding import Finding, Severity

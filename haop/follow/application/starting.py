@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from functools import cached_property
 
 from haop.application.services import ApplicationServices
-from haop.docker.containers import Containers
+from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
 from haop.follow.application import stale_services

@@ -12,16 +12,16 @@ from haop.state.core.configuration import CURRENT
 
 def clusters() -> list[str]:
     """Return the names of the clusters that have a volume of applied configuration on this machine."""
-    from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-    from haop.docker.containers import Containers  # noqa: PLC0415 - the same
+    from haop.clients.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - the same
 
     return sorted(orphans.projects_with(Containers("", None), PROJECT_VOLUME))
 
 
 def read(cluster: str) -> applied.Files:
     """Return the files of a cluster's applied configuration, by path; none if their volume does not exist."""
-    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
-    from haop.docker.helpers import read_volume  # noqa: PLC0415 - see above
+    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - see above
+    from haop.clients.docker.helpers import read_volume  # noqa: PLC0415 - see above
 
     if cluster not in clusters():
         return {}
@@ -31,8 +31,8 @@ def read(cluster: str) -> applied.Files:
 
 def take_over(project: Project, image: str) -> None:
     """Make the current user the owner of the cluster's state directory and of its mirror volume."""
-    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
-    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - see above
+    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - see above
+    from haop.clients.docker.helpers import run_isolated  # noqa: PLC0415 - see above
 
     assert project.state_directory
     containers, folders = (

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _TAILS = (4096, 1024, 256, 64, 16, 4, 1)
 _RECORD = b'{"log":'  # begins each record; inside of one, quotes are escaped
@@ -67,7 +67,7 @@ def _read_past_damage(containers: "Containers", name: str, since: datetime | Non
 
 def _read_files(containers: "Containers", name: str) -> Iterator[bytes]:
     """Yield the contents of the log's files, the newest first. Only root could read them without Docker."""
-    from haop.docker.helpers import read_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.helpers import read_volume  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     found = containers.inspect(name)
     if not (found and found.get("LogPath") and found["HostConfig"]["LogConfig"]["Type"] == "json-file"):

@@ -8,7 +8,7 @@ from haop.runtimes import fence_marker, kept_wal
 from haop.runtimes.compose.stack import Stack
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _SHARED_SUFFIX = "lent"  # suffix of a folder next to the data directory
 

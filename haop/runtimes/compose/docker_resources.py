@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from haop.docker import images, volumes
-from haop.docker.containers import IDENTITY, Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker import images, volumes
+from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.engine import translate_errors
 from haop.model.docker_resource import DockerResource, Kind
 from haop.model.service import Service
 from haop.project import Project, claims

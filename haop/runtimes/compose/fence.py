@@ -17,7 +17,7 @@ from haop.model.service import State
 from haop.runtimes import fence_marker
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _LOG = logging.getLogger(__name__)
 

@@ -8,16 +8,16 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from haop.docker import port_errors
+from haop.clients.docker import port_errors
+from haop.clients.postgres import log
 from haop.errors import HaopError, HostUnreachable
 from haop.model.config.hosts import VOTER
 from haop.model.service import LastExit, LogLine, Problem, ServiceState, State
-from haop.postgres import log
 from haop.runtimes.compose import damaged_log
 from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _BATCH_SECONDS = 0.2
 _LINES_AT_FIRST = 10_000
@@ -137,7 +137,7 @@ def newest_first(containers: "Containers", name: str) -> Iterator[LogLine]:
 
 def _parse(lines: Iterable[str], containers: "Containers", name: str) -> Iterator[LogLine]:
     if name.startswith(VOTER):
-        from haop.etcd import client  # noqa: PLC0415 - only clusters over hosts need it
+        from haop.clients.etcd import client  # noqa: PLC0415 - only clusters over hosts need it
 
         return log.parse(map(client.to_postgres_log_line, lines), name)
     return log.parse(map(log.with_own_prefix, lines) if containers.has_foreign_log(name) else lines, name)

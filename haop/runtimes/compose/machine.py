@@ -18,7 +18,7 @@ def best_placement(project: Project) -> Placement:
 
     While Docker does not answer, that is the project's current placement.
     """
-    from haop.docker import engine  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import engine  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     if sys.platform != "linux":
         return _without_state_directory("Docker runs in a virtual machine")

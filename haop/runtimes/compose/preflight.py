@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 from haop import features
 from haop import project as projects
+from haop.clients.postgres.log import rejected_settings
 from haop.errors import HaopError, OtherVersion, Refused
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, node_image, upgrade_hint
 from haop.model.hint import Hint
-from haop.postgres.log import rejected_settings
 from haop.project import CONFIG, Project
 from haop.runtimes import trial_start
 from haop.runtimes.base import Step
@@ -21,7 +21,7 @@ from haop.runtimes.compose import spare_ports
 from haop.runtimes.local import processes
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 # The data directory is renamed last, so that an interrupted move is repeated, and never leaves a fence marker behind.
 _MOVE = """
@@ -62,9 +62,9 @@ def check(project: Project, containers: "Containers", identity: str, settings: s
     Raises:
         Refused: with the reason.
     """
-    from haop.docker.engine import require_capable  # noqa: PLC0415 - imports Docker's library, which is slow
-    from haop.docker.orphans import former_name  # noqa: PLC0415 - the same
-    from haop.docker.volumes import check_adopted  # noqa: PLC0415 - the same
+    from haop.clients.docker.engine import require_capable  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.orphans import former_name  # noqa: PLC0415 - the same
+    from haop.clients.docker.volumes import check_adopted  # noqa: PLC0415 - the same
 
     spec = project.spec
     require_capable(containers.client, needs_host_network=bool(spec.container))
@@ -134,7 +134,7 @@ def explain_error(error: HaopError, images: Sequence[str]) -> HaopError:
 
     `images` are the missing images.
     """
-    from haop.docker.engine import address_pool_hint  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.engine import address_pool_hint  # noqa: PLC0415 - imports Docker's library, which is slow
 
     if hint := address_pool_hint(error.output):
         return HaopError(f"Docker has no addresses left for a network: {error.reason}", hint=hint)
@@ -167,7 +167,7 @@ def pull_missing(containers: "Containers", image: str, step: Step, platform: str
     Raises:
         Refused: it cannot be pulled.
     """
-    from haop.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker.compose import pull  # noqa: PLC0415 - imports Docker's library, which is slow
 
     if not containers.has_image(image):
         with step(f"pull {image}") as report:
@@ -193,7 +193,7 @@ def _check_running_port(containers: "Containers", name: str, port: int) -> bool:
 
 def _check_free_port(containers: "Containers", name: str, port: int) -> None:
     """Refuse a port that another container publishes or a process listens on."""
-    from haop.docker import listing  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker import listing  # noqa: PLC0415 - imports Docker's library, which is slow
 
     listed = (c for c in containers.client.containers() if any(p.get("PublicPort") == port for p in c["Ports"] or ()))
     others = listing.running(containers.client, listed)
@@ -235,7 +235,7 @@ def start_failure(
     spec: ClusterSpec, containers: "Containers", settings: str, secrets: Mapping[PurePosixPath, str]
 ) -> str | None:
     """Return why a server does not start in a container like a node's; None also if the machine lacks the image."""
-    from haop.docker import trial_container  # noqa: PLC0415 - imports Docker's library, which is slow
+    from haop.clients.docker import trial_container  # noqa: PLC0415 - imports Docker's library, which is slow
 
     script = trial_start.script(f"/usr/lib/postgresql/{spec.postgres}/bin" if spec.hosts else None, settings, secrets)
     output = trial_container.failure_output(containers, spec, script, trial_start.SECONDS)
@@ -332,7 +332,7 @@ def relocate_data(spec: ClusterSpec, containers: "Containers", name: str, data: 
     if not (location := find_data(spec, containers, name, data)):
         return
     if _check_data_version(spec, containers, name, location) and location != data:
-        from haop.docker.helpers import run_isolated  # noqa: PLC0415 - imports Docker's library, which is slow
+        from haop.clients.docker.helpers import run_isolated  # noqa: PLC0415 - imports Docker's library, which is slow
 
         with step(f"move the data of {name} from {location} to {data}, in the same volume") as report:
             for _ in run_isolated(

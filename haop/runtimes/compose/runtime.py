@@ -17,9 +17,9 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from haop import features
-from haop.docker import images, libpq, mounts, placeholder_containers
-from haop.docker.containers import Containers
-from haop.docker.port_errors import PortInUse, PortNotPublished
+from haop.clients.docker import images, libpq, mounts, placeholder_containers
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.port_errors import PortInUse, PortNotPublished
 from haop.errors import HaopError
 from haop.model import authentication
 from haop.model import settings as session
@@ -305,7 +305,7 @@ class ComposeRuntime(Runtime):
 
     def stop_requests(self, names: Sequence[str], until: threading.Event) -> Iterator[tuple[str, Request]]:
         """Yield the requests to stop or start these nodes that Docker gets, except this process's own stops."""
-        from haop.docker.stop_requests import stop_requests  # noqa: PLC0415 - see above
+        from haop.clients.docker.stop_requests import stop_requests  # noqa: PLC0415 - see above
 
         for name, request in stop_requests(self._spec.name, names, until):
             if request is Request.START or time.monotonic() > self._stops_until.get(name, 0.0):
@@ -400,7 +400,7 @@ class ComposeRuntime(Runtime):
 
     def orphans(self) -> Sequence[str]:
         """Return the services that `haop.toml` no longer names, but that still have a container or a volume."""
-        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         found = orphans.find(self.stack.containers, self._spec.name) - {
             "cluster",
@@ -411,7 +411,7 @@ class ComposeRuntime(Runtime):
 
     def remove(self, name: str) -> None:
         """Stop a service, and remove its container and its volumes."""
-        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         self.remove_placeholders()  # placeholder containers hold the volumes
         self.stop(name)
@@ -649,7 +649,7 @@ class ComposeRuntime(Runtime):
 
     def exits(self, names: Sequence[str], until: threading.Event) -> Iterator[Exit]:
         """Yield each exit of these nodes' containers as it happens, until the event is set."""
-        from haop.docker import exits  # noqa: PLC0415 - see above
+        from haop.clients.docker import exits  # noqa: PLC0415 - see above
 
         return exits.exits(self.stack.containers, self._spec.name, names, until)
 
@@ -690,7 +690,7 @@ class ComposeRuntime(Runtime):
 
         Needs no file of `stack/`.
         """
-        from haop.docker import file_workers, helpers, orphans  # noqa: PLC0415 - takes 150 ms
+        from haop.clients.docker import file_workers, helpers, orphans  # noqa: PLC0415 - takes 150 ms
 
         containers = self.stack.containers
         containers.check_all()

@@ -12,7 +12,7 @@ from haop.model.service import Job, Service
 from haop.runtimes.base import RESTORED
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _TEMPORARY_DATA = PurePosixPath(f"/srv/{RESTORED}/data")  # in a temporary container
 _VOLUME, _SHARED = "/srv/node", "/srv/cluster"  # in the container of a job
@@ -63,9 +63,9 @@ def run_isolated(
         platform: the platform of the nodes' image.
         writable: a mount that contains the path `data`, instead of a node's volume.
     """
-    from haop.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-    from haop.docker.engine import translate_errors  # noqa: PLC0415 - the same
-    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - the same
+    from haop.clients.docker import images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.engine import translate_errors  # noqa: PLC0415 - the same
+    from haop.clients.docker.helpers import run_isolated  # noqa: PLC0415 - the same
 
     assert service.image
     assert service.volume
@@ -114,7 +114,7 @@ def run_job(
         secrets: the mounts below /run/secrets, from source to target.
         shared: the volume that all nodes share; None if they are on several machines.
     """
-    from haop.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.helpers import run_isolated  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     paths = spec.layout
     environment = {

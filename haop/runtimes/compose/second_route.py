@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from haop.docker import libpq
-from haop.docker.containers import Containers
-from haop.docker.engine import run_inside, translate_errors
+from haop.clients.docker import libpq
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import run_inside, translate_errors
 from haop.errors import HaopError
 
 _EXEC_SECONDS = 10

@@ -9,8 +9,8 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
-from haop.docker import definitions, images, mounts, placeholder_containers
-from haop.docker.compose import Compose, check_version
+from haop.clients.docker import definitions, images, mounts, placeholder_containers
+from haop.clients.docker.compose import Compose, check_version
 from haop.errors import HaopError, Refused
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
@@ -32,7 +32,7 @@ from haop.system.waiting import in_background
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _LOG = logging.getLogger(__name__)
 _SECRETS = PurePosixPath("/run/secrets")
@@ -382,7 +382,7 @@ class Stack:
     @cached_property
     def containers(self) -> "Containers":
         """The containers, through Docker's API."""
-        from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         return Containers(
             self.spec.name,

@@ -13,9 +13,9 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from haop.docker import temporary, volume_folder
-from haop.docker.containers import Containers
-from haop.docker.engine import translate_errors
+from haop.clients.docker import temporary, volume_folder
+from haop.clients.docker.containers import Containers
+from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint

@@ -22,7 +22,7 @@ from haop.runtimes.hosts.stack import HostStack, on_each, packed
 from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 HERE = "this machine"
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
@@ -35,8 +35,8 @@ def stored_configuration(cluster: str) -> bytes | None:
 
     It names the hosts, which have the other files.
     """
-    from haop.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-    from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+    from haop.clients.docker import helpers, volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - see above
 
     containers, volume = Containers(cluster, None), endpoint_volume_of(cluster)
     return helpers.read_volume(containers, volume, CONFIG) if volumes.exists(containers.client, volume) else None
@@ -55,7 +55,7 @@ class HostAdoptedEndpoints:
 
         With `only_here`, just see to it that this machine has one: the folder may be older than what the hosts have.
         """
-        from haop.docker import haproxy_volume, helpers, placeholder_containers  # noqa: PLC0415 - takes 150 ms
+        from haop.clients.docker import haproxy_volume, helpers, placeholder_containers  # noqa: PLC0415 - takes 150 ms
 
         folder = self._project.stack / PurePosixPath(str(service.script)).parent
         scripts = {each.name: each.read_bytes() for each in folder.iterdir() if each.suffix in _SCRIPT_SUFFIXES}
@@ -103,7 +103,7 @@ class HostAdoptedEndpoints:
 
     def writable_mounts(self, machine: str) -> Collection[str]:
         """Return the volumes and folders that the application's containers on a machine may write, as SERVICE:PATH."""
-        from haop.docker.engine import translate_errors  # noqa: PLC0415 - see above
+        from haop.clients.docker.engine import translate_errors  # noqa: PLC0415 - see above
 
         containers = self._engine(machine)
         if not (endpoint := containers.inspect(self._name)):
@@ -134,8 +134,8 @@ class HostAdoptedEndpoints:
         """Remove the adopted service's containers, and its volumes with the passwords."""
 
         def remove(containers: "Containers") -> None:
-            from haop.docker import helpers, placeholder_containers  # noqa: PLC0415 - see above
-            from haop.docker.containers import ADOPTED_SERVICE_OF  # noqa: PLC0415 - see above
+            from haop.clients.docker import helpers, placeholder_containers  # noqa: PLC0415 - see above
+            from haop.clients.docker.containers import ADOPTED_SERVICE_OF  # noqa: PLC0415 - see above
 
             helpers.remove_labelled(containers, f"{ADOPTED_SERVICE_OF}={self._spec.name}")
             placeholder_containers.release_volume(containers, self._spec.application.endpoint_volume)
@@ -148,7 +148,7 @@ class HostAdoptedEndpoints:
     @cached_property
     def local(self) -> "Containers":
         """The containers of this machine's Docker engine."""
-        from haop.docker.containers import Containers  # noqa: PLC0415 - see above
+        from haop.clients.docker.containers import Containers  # noqa: PLC0415 - see above
 
         return Containers(
             self._spec.name, None, adopted_services={self._name} if self._spec.application.hosts_endpoint else set()
@@ -164,7 +164,7 @@ class HostAdoptedEndpoints:
 
         An operator's machine needs no Docker.
         """
-        from haop.docker import volumes  # noqa: PLC0415 - see above
+        from haop.clients.docker import volumes  # noqa: PLC0415 - see above
 
         with suppress(HaopError):  # without Docker it has no volume
             is_host = any(ssh.is_this_machine(stack.host) for stack in self._stacks.values())

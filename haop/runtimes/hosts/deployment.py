@@ -89,7 +89,7 @@ class OrphanFinder:
 
     def _release_endpoint_volumes(self, with_data: Sequence[HostStack]) -> None:
         """Let a prune remove the endpoint's passwords from former hosts. This machine's volume stays in service."""
-        from haop.docker import placeholder_containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import placeholder_containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         volume = self._project.spec.application.endpoint_volume
         for stack in self._former_stacks():
@@ -131,7 +131,7 @@ class OrphanFinder:
         return any(_volumes(stack) is None for stack in similar)
 
     def _on(self, stack: HostStack) -> Sequence[Orphan]:
-        from haop.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         spec = self._project.spec
         hosts = {*self._stacks, *(host.name for host in read(self._project).hosts)}
@@ -159,7 +159,7 @@ class OrphanFinder:
 
 def _volumes(stack: HostStack) -> frozenset[tuple[str, str]] | None:
     """Return the cluster's volumes on a host, each with the time of its creation; None if the host does not answer."""
-    from haop.docker import orphans  # noqa: PLC0415 - see above
+    from haop.clients.docker import orphans  # noqa: PLC0415 - see above
 
     try:
         return orphans.volumes(stack.containers)

@@ -38,7 +38,7 @@ def inject(
         Refused: a partition was requested, and the host is this machine.
         HaopError: the host does not have the node's container, or Docker refuses.
     """
-    from haop.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import helpers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     if cut and (reason := obstacle(stack)):
         raise Refused(reason)
@@ -66,7 +66,7 @@ def inject(
 
 def clear(stack: HostStack) -> None:
     """Clear the partition, and start the killed services."""
-    from haop.docker import helpers  # noqa: PLC0415 - see above
+    from haop.clients.docker import helpers  # noqa: PLC0415 - see above
 
     helpers.stop(stack.containers, FAULT)
 

@@ -12,7 +12,7 @@ from haop.project import CONFIG, Project
 from haop.runtimes.hosts.stack import HostStack, on_each, packed
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 FAILURE = PurePosixPath("/tmp/init-failure")  # noqa: S108 - in the container, which has one user; see initdb.sh
 _FOLDER = "docker-entrypoint-initdb.d"

@@ -32,7 +32,7 @@ from haop.runtimes.names import is_node, service_of
 from haop.state.core.runtimes import DeployedHosts, SharedFiles
 
 if TYPE_CHECKING:
-    from haop.docker.containers import Containers
+    from haop.clients.docker.containers import Containers
 
 _GRACE_SECONDS = 10
 
@@ -85,7 +85,7 @@ class HostsRuntime(Runtime):
 
     def check(self, settings: str) -> None:
         """Refuse an unusable Compose, names that another cluster has, and bad settings. Skips unreachable hosts."""
-        from haop.docker.compose import check_version  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker.compose import check_version  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
         from haop.runtimes.compose.preflight import check_settings  # noqa: PLC0415 - see above
 
         check_version()
@@ -320,7 +320,7 @@ class HostsRuntime(Runtime):
         self._remove(self._stack(name), service_of(name))
 
     def _remove(self, stack: HostStack, name: str) -> None:
-        from haop.docker import orphans  # noqa: PLC0415 - see above
+        from haop.clients.docker import orphans  # noqa: PLC0415 - see above
 
         for volume in (name, f"{name}-files"):
             orphans.remove(stack.containers, self._spec.name, volume)

@@ -27,8 +27,8 @@ from haop.system.clock import SYSTEM_CLOCK
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from haop.docker.compose import Compose
-    from haop.docker.containers import Containers
+    from haop.clients.docker.compose import Compose
+    from haop.clients.docker.containers import Containers
 
 FILES = PurePosixPath("/etc/haop")
 PATRONI = "patroni.yml"
@@ -49,7 +49,7 @@ class _Connector:
 
     def connect(self) -> Any:
         """Return a Docker client. A recent failure is raised again, so that a dead host costs its timeout only once."""
-        from haop.docker.engine import connect  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker.engine import connect  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         if self.failure and SYSTEM_CLOCK.monotonic() - self._failed_at < _REMEMBERED_SECONDS:
             raise self.failure
@@ -79,7 +79,7 @@ class HostStack:
 
     @cached_property
     def containers(self) -> "Containers":
-        from haop.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+        from haop.clients.docker.containers import Containers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         spec = self._project.spec
         return Containers(
@@ -96,7 +96,7 @@ class HostStack:
         return self._compose_in(self._project.stack)
 
     def _compose_in(self, folder: Path) -> "Compose":
-        from haop.docker.compose import Compose  # noqa: PLC0415 - see above
+        from haop.clients.docker.compose import Compose  # noqa: PLC0415 - see above
 
         return Compose(folder / f"{self.host.name}.yaml", applied.env_path(self._project), ssh.engine(self.host))
 
@@ -128,7 +128,7 @@ class HostStack:
 
     def check_base(self, services: Mapping[str, Service], report: "Callable[[str], None]") -> None:
         """Pull the base image of the nodes before a build, and refuse an unusable image. Refuse an unusable device."""
-        from haop.docker.compose import pull  # noqa: PLC0415 - see above
+        from haop.clients.docker.compose import pull  # noqa: PLC0415 - see above
 
         base = node_image(self._project.spec)
         built = {each.image for each in services.values() if each.image and base in each.arguments.values()}
@@ -354,7 +354,7 @@ def _require_device(containers: "Containers", host: str, device: str, image: str
     Raises:
         Refused: with the commands for that host.
     """
-    from haop.docker.helpers import is_writable  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker.helpers import is_writable  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     if not is_writable(containers, image, device, WATCHDOG):
         raise Refused(

@@ -31,7 +31,7 @@ def run(
 
     `to` is the receiving host and its node.
     """
-    from haop.docker import compose, helpers, images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
+    from haop.clients.docker import compose, helpers, images  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
     (target, node), paths, image = to, image_layout(spec.postgres), str(service.image)
     data, (data_volume, secrets) = (

@@ -12,8 +12,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO
 
+from haop.clients.postgres import log
 from haop.model.service import LogLine
-from haop.postgres import log
 from haop.system import files as log_files
 from haop.system import private_files
 from haop.system.privileges import RunAs

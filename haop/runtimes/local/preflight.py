@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from haop.clients.postgres.binaries import Installation
+from haop.clients.postgres.log import rejected_settings
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import NodeSpec, upgrade_hint
 from haop.model.hint import Hint
-from haop.postgres.binaries import Installation
-from haop.postgres.log import rejected_settings
 from haop.project import Project
 from haop.runtimes.local import processes
 from haop.state.core.runtimes import NODE_FOLDERS, POSTGRES_PROGRAMS

@@ -16,10 +16,10 @@ from pathlib import Path, PurePosixPath
 
 import psutil
 
+from haop.clients.postgres import binaries
 from haop.errors import CommandFailed, DeadlineExceeded, HaopError, Refused
 from haop.model.finding import Gap
 from haop.model.service import DiskFacts, Endpoint, Exit, Job, Kind, LogLine, Problem, Service, ServiceState, State
-from haop.postgres import binaries
 from haop.project import STACK, Project, applied, project_folder
 from haop.runtimes import fence_marker, trial_start, work
 from haop.runtimes.base import RESTORED, STOP_SECONDS, Runtime, Step

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from haop.postgres.connection import connected
+from haop.clients.postgres.connection import connected
 from haop.system.waiting import wait_until
 from tests.backup.undo.support import SKIP, Database
 from tests.tiers.versions import NEWEST

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
-from haop.docker import compose
+from haop.clients.docker import compose
 from haop.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
 from tests.compose import test_current_engine as current

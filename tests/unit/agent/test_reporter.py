@@ -7,7 +7,7 @@ import docker
 import pytest
 
 from haop.agent import reporter
-from haop.postgres import log
+from haop.clients.postgres import log
 from haop.runtimes.compose import logs
 
 pytestmark = pytest.mark.quick

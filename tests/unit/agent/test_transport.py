@@ -10,8 +10,8 @@ import pytest
 
 from haop.agent import etcd
 from haop.agent.transport import RequestFailed, Transport, tls_context
+from haop.clients.etcd import https
 from haop.errors import ConnectionFailed
-from haop.etcd import https
 from haop.model.service import Endpoint
 from haop.project import certificates
 

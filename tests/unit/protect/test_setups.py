@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from haop.application.adoption_record import Mount
-from haop.docker import engine
+from haop.clients.docker import engine
 from haop.errors import Refused
 from haop.model.config.container import ContainerSpec
 from haop.model.service import Endpoint

@@ -9,6 +9,7 @@ from dataclasses import replace
 from functools import cache
 from types import SimpleNamespace
 
+from haop.clients.postgres.replication import StandbyPosition
 from haop.engines.base import Salvage
 from haop.engines.streaming import failover, guard_actions, members, recovery, salvage, unconfirmed_standbys
 from haop.engines.streaming.members import Members
@@ -22,7 +23,6 @@ from haop.model.server import Role, Sender
 from haop.model.service import Endpoint, ServiceState
 from haop.model.settings import synchronous_standby_names
 from haop.model.status import ClusterStatus
-from haop.postgres.replication import StandbyPosition
 from haop.project import losses
 from tests import observed
 from tests.unit.simulation.world import PRIMARY, STANDBY, STEP, Killed, Server, World
