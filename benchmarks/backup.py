@@ -30,7 +30,7 @@ from benchmarks.backup_sides import MAJOR, Barman, Haop, PgBackRest, Side, progr
 from benchmarks.figures import Cell, record
 from benchmarks.pgbench import pgbench
 from benchmarks.timing import ratio, show
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.backup.support import with_repository
 

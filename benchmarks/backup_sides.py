@@ -16,8 +16,8 @@ from benchmarks.timing import HAOP, succeeds
 from haop.backup.recovery import discard_staged_data
 from haop.backup.service import BackupService
 from haop.clients.postgres.binaries import installation
-from haop.cluster import Cluster
-from haop.runtimes.base import RESTORED
+from haop.core.cluster import Cluster
+from haop.core.runtimes.base import RESTORED
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
@@ -29,9 +29,9 @@ import sys
 from pathlib import Path
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.progress import NO_PROGRESS
-from haop.project import load
+from haop.core.project import load
 recovery = Recovery.plan_for_running(Cluster.of(load(Path(sys.argv[1]))), Target(), NO_PROGRESS)
 recovery.stage(sys.argv[2], NO_PROGRESS, "primary", "")
 """

@@ -23,7 +23,7 @@ from benchmarks.figures import TABLES, Cell, record
 from benchmarks.stack import cgroup, cpu_seconds
 from benchmarks.timing import HAOP, in_turn, ratio
 from haop.backup.changes import names
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, await_compressed, repository, switch_wal, take_backup
 

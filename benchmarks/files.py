@@ -21,11 +21,11 @@ from benchmarks.figures import TABLES, Cell, record
 from benchmarks.stack import Stack, running
 from benchmarks.timing import HAOP
 from haop.cli.dialogue import Terminal
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.file_backup import commands
 from haop.file_backup.status import StatusStore
 from haop.guard import config as guard
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.journeys.stores import Store, seaweedfs

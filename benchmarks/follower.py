@@ -18,7 +18,7 @@ import psutil
 
 from benchmarks.figures import record
 from tests.applications.writers import writing
-from tests.hosts.lab import Host
+from tests.core.hosts.lab import Host
 from tests.journeys.account import Account
 from tests.journeys.forge import UPLOADS, Forge, sql, two_hosts
 

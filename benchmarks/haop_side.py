@@ -13,10 +13,10 @@ import psutil
 from benchmarks.side import APPLICATION, Side
 from benchmarks.timing import HAOP
 from haop import __version__
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, load
+from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.errors import CommandFailed, Refused
-from haop.project import Project, load
-from haop.runtimes.compose.runtime import ComposeRuntime
 from tests import support
 
 MAJOR = 15

@@ -17,17 +17,17 @@ from psycopg.conninfo import make_conninfo
 
 from benchmarks.figures import record
 from benchmarks.timing import HAOP
-from haop.cluster import Cluster
-from haop.engines.patroni import survey
-from haop.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
+from haop.core.cluster import Cluster
+from haop.core.engines.patroni import survey
+from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.model.config.hosts import PACES
-from haop.operations.up import up
-from haop.project import load_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
-from tests.hosts.lab import hosts
-from tests.hosts.support import endpoint_images, image, set_fast_failover
+from tests.core.hosts.lab import hosts
+from tests.core.hosts.support import endpoint_images, image, set_fast_failover
 
 RUNS = 3
 

@@ -15,9 +15,9 @@ import psutil
 from benchmarks.peer_patroni import HOST, free_ports, kill_leftovers, running_agent
 from benchmarks.side import APPLICATION, Peer, make_application, package_version
 from haop.clients.postgres.connection import Login, connected
+from haop.core.runtimes.local import preflight
 from haop.errors import ConnectionFailed, Refused
 from haop.model.service import Endpoint
-from haop.runtimes.local import preflight
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.waiting import wait_until

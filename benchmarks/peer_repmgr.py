@@ -16,9 +16,9 @@ from psycopg import sql
 
 from benchmarks.peer_patroni import HOST, free_ports, kill_leftovers
 from haop.clients.postgres.connection import Login, connected
+from haop.core.runtimes.local import preflight
 from haop.errors import Refused
 from haop.model.service import Endpoint
-from haop.runtimes.local import preflight
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 

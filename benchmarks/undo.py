@@ -16,7 +16,7 @@ from benchmarks.backup import DEFAULTS
 from benchmarks.changes import MAJOR, resident
 from benchmarks.figures import TABLES, Cell, record
 from benchmarks.timing import HAOP
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.backup.support import await_compressed, switch_wal, take_backup, with_repository
 

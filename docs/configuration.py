@@ -16,6 +16,7 @@ from typing import Any
 from unittest.mock import patch
 
 from haop.backup.config import Offsite
+from haop.core.project import Secrets
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config import drills, hosts, sections
@@ -23,7 +24,6 @@ from haop.model.config.container import OF_CLUSTERS
 from haop.model.config.databases import password_key
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
-from haop.project import Secrets
 from haop.protect.conversion import SUPERUSER_KEY
 from haop.system.files import shipped
 from haop.web.config import Redis

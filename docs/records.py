@@ -1,4 +1,4 @@
-"""Generates docs/records.md from the declarations in haop/state/core/ and in each feature's records.py.
+"""Generates docs/records.md from the declarations in haop/core/state/records/ and in each feature's records.py.
 
 Run it after a change there: .venv/bin/python docs/records.py
 """
@@ -6,8 +6,8 @@ Run it after a change there: .venv/bin/python docs/records.py
 import sys
 from pathlib import Path
 
-from haop.state import declarations
-from haop.state.record import Deleted, Entry, Kind, Location
+from haop.core.state import declarations
+from haop.core.state.record import Deleted, Entry, Kind, Location
 
 PAGE = Path(__file__).with_name("records.md")
 

@@ -4,9 +4,9 @@ A feature is a package. The core imports these of its modules, if they exist, an
 
 - `config.py`, with `SIDECARS`: its tables of `haop.toml` and their services (`haop.model.config.sidecar.Sidecar`).
 - `deployment.py`, with `runtime_and_engine()`: for the `Deployment` that names the feature.
-- `feature.py`, with `FEATURE`: its hooks into commands (`haop.cluster.feature.Feature`).
-- `records.py`: the declarations of the files that it stores (`haop.state.record`).
-- `unfinished.py`, with `unfinished()`: its work that can be resumed (`haop.project.unfinished`).
+- `feature.py`, with `FEATURE`: its hooks into commands (`haop.core.cluster.feature.Feature`).
+- `records.py`: the declarations of the files that it stores (`haop.core.state.record`).
+- `unfinished.py`, with `unfinished()`: its work that can be resumed (`haop.core.project.unfinished`).
 - `watcher.py`, with `settings()`: what it adds to the watcher of each host.
 """
 

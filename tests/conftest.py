@@ -26,7 +26,7 @@ from haop.errors import HaopError
 from haop.system import priority
 from haop.system.clock import TIME_SCALE
 from tests import support
-from tests.state import undeclared
+from tests.core.state import undeclared
 from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 
 # In the environment, so that parallel test workers have the same values.
@@ -80,7 +80,7 @@ def pytest_runtest_call(item):
     if item.get_closest_marker("core") or item.get_closest_marker("ci"):
         patterns = (f"haop-test-{os.getpid()}-*/{'*/' * depth}.haop" for depth in range(3))
         roots = {found.parent for pattern in patterns for found in Path(tempfile.gettempdir()).glob(pattern)}
-        assert [path for root in roots for path in undeclared.in_project(root)] == [], "see haop/state/record.py"
+        assert [path for root in roots for path in undeclared.in_project(root)] == [], "see haop/core/state/record.py"
 
 
 def pytest_collection_finish() -> None:
@@ -148,7 +148,7 @@ def other_users_skip_reason() -> str | None:
     if os.geteuid() != 0:
         return "only root can become another user"
     try:
-        argv = (sys.executable, "-c", "import haop.project")
+        argv = (sys.executable, "-c", "import haop.core.project")
         done = subprocess.run(argv, cwd="/", capture_output=True, check=False, **as_nobody())
     except (OSError, LookupError) as problem:
         return f"nobody cannot run {sys.executable} ({problem})"

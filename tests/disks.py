@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 

@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 from haop.cli.app import main
 
-with patch("haop.engines.streaming.converge._Converging.await_streaming", lambda *_: time.sleep(240)):
+with patch("haop.core.engines.streaming.converge._Converging.await_streaming", lambda *_: time.sleep(240)):
     main()
 """
 

@@ -3,8 +3,8 @@
 import re
 from pathlib import Path
 
+from haop.core.operations import status
 from haop.model.finding import Severity
-from haop.operations import status
 
 
 def problems(cluster):

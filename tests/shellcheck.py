@@ -9,16 +9,16 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from haop.backup.config import Archive, Offsite
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.init import InitOptions, initialise
+from haop.core.project import Project, load, rendering
 from haop.endpoint.config import SIDECARS as ENDPOINTS
 from haop.follow.config import Link
 from haop.guard.config import GuardService
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.monitoring.config import Monitoring
-from haop.operations.init import InitOptions, initialise
 from haop.pooler.config import Pooler
-from haop.project import Project, load, rendering
 from haop.system.files import shipped, template_sources
 from haop.web.config import Redis
 from tests import checkout

@@ -19,26 +19,26 @@ from psycopg.sql import Literal
 from haop.agent import maintenance
 from haop.clients.postgres.binaries import installation, installations
 from haop.clients.postgres.connection import Login, connected
-from haop.cluster import Cluster
-from haop.engines.base import Promotion, ignore_event
-from haop.engines.streaming.engine import StreamingEngine
-from haop.engines.streaming.failover import Failover, PromotionPolicy
+from haop.core.cluster import Cluster
+from haop.core.engines.base import Promotion, ignore_event
+from haop.core.engines.streaming.engine import StreamingEngine
+from haop.core.engines.streaming.failover import Failover, PromotionPolicy
+from haop.core.operations import status
+from haop.core.operations.init import InitOptions, initialise
+from haop.core.operations.up import up
+from haop.core.project import load
+from haop.core.runtimes.compose.runtime import ComposeRuntime
+from haop.core.runtimes.hosts.runtime import HostsRuntime
+from haop.core.runtimes.local import data, preflight
+from haop.core.runtimes.local.processes import port_holder
+from haop.core.runtimes.local.runtime import LocalRuntime
+from haop.core.state.records.failover import OPEN_LOSSES
 from haop.errors import CommandFailed, DeadlineExceeded
 from haop.guard import process
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import POSTGRES_VERSIONS
 from haop.model.health import Health
 from haop.model.promotion import AcceptedLoss
-from haop.operations import status
-from haop.operations.init import InitOptions, initialise
-from haop.operations.up import up
-from haop.project import load
-from haop.runtimes.compose.runtime import ComposeRuntime
-from haop.runtimes.hosts.runtime import HostsRuntime
-from haop.runtimes.local import data, preflight
-from haop.runtimes.local.processes import port_holder
-from haop.runtimes.local.runtime import LocalRuntime
-from haop.state.core.failover import OPEN_LOSSES
 from haop.system.privileges import RunAs
 from haop.system.programs import run
 from haop.system.progress import NO_PROGRESS, NoProgress

@@ -16,11 +16,11 @@ import psutil
 from benchmarks import gaps
 from benchmarks.survival import name_server
 from haop.backup.config import Offsite
-from haop.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
+from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
 from haop.system.waiting import wait_until
 from tests import support
-from tests.hosts import lab
-from tests.hosts.support import image
+from tests.core.hosts import lab
+from tests.core.hosts.support import image
 from tests.journeys.account import BOOT, Account
 from tests.journeys.test_without_haop import IMAGE, images
 

@@ -11,7 +11,7 @@ from haop.adoption.facts import OldServer
 from haop.application.adoption_record import Account
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.model.authentication import ADMIN
 
 

@@ -30,22 +30,22 @@ from haop.application import adoption_record, compose_project, database_image, o
 from haop.application.adoption_record import AdoptionRecord
 from haop.clients.docker.containers import Containers
 from haop.clients.postgres.connection import query
-from haop.cluster import Cluster, row_counters
+from haop.core.cluster import Cluster, row_counters
+from haop.core.operations import placement, status, up
+from haop.core.operations.apply import apply
+from haop.core.operations.init import write_project
+from haop.core.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
+from haop.core.project.audit import audited
+from haop.core.project.placement import PlacementFailed
+from haop.core.runtimes.compose.preflight import PullFailed, check_settings
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records import replacement
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
 from haop.model.hint import Hint, commands_of
 from haop.model.service import State
-from haop.operations import placement, status, up
-from haop.operations.apply import apply
-from haop.operations.init import write_project
-from haop.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
-from haop.project.audit import audited
-from haop.project.placement import PlacementFailed
-from haop.runtimes.compose.preflight import PullFailed, check_settings
-from haop.state.core import replacement
-from haop.state.record import DOT_HAOP
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals

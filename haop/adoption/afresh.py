@@ -14,12 +14,12 @@ from haop.application import database_service
 from haop.application.adoption_record import AdoptionRecord
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import BoundedConnection, query
-from haop.cluster import Cluster, sessions
+from haop.core.cluster import Cluster, sessions
+from haop.core.operations import status, up
+from haop.core.project.audit import audited
+from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
-from haop.operations import status, up
-from haop.project.audit import audited
-from haop.state.core import replacement
 from haop.system.progress import Progress
 
 _KEPT_DATABASES = ("postgres", "template1")

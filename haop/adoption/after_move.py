@@ -23,9 +23,9 @@ from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.application.records import HOSTS_OVERRIDE
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import CONFIG, Project, adopted_projects, load, load_folder, moved, project_folder
 from haop.errors import HaopError, Refused
-from haop.project import CONFIG, Project, adopted_projects, load, load_folder, moved, project_folder
 from haop.system.progress import Progress
 
 

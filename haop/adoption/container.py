@@ -30,10 +30,10 @@ from haop.clients.docker.engine import (
 from haop.clients.docker.files import packed
 from haop.clients.docker.volumes import exists, readers, servers, users, writers
 from haop.clients.postgres.connection import Login, query
+from haop.core.runtimes import work
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.settings import libpq_options, superuser_settings
-from haop.runtimes import work
 from haop.system.files import shipped
 from haop.system.progress import Work
 from haop.system.tolerance import tolerated

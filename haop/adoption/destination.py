@@ -11,12 +11,12 @@ from haop.clients.docker import temporary
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.engine import translate_errors
 from haop.clients.docker.volumes import exists
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.compose.preflight import pull_missing
 from haop.errors import CommandFailed, Refused
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
-from haop.runtimes.compose.preflight import pull_missing
 from haop.system.progress import Progress
 
 _REJECTED = 1  # the exit code of postgres; it is 2 for a file of settings that is missing

@@ -15,15 +15,15 @@ from haop.clients.docker import selinux
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.helpers import run_isolated
 from haop.clients.postgres.connection import query
+from haop.core.operations.init import newest_image
+from haop.core.project import rendering
+from haop.core.runtimes.compose.preflight import pull_missing
+from haop.core.runtimes.jobs import RunningJob, StepFailed, values
 from haop.errors import Refused
 from haop.model import settings as session
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.operations.init import newest_image
-from haop.project import rendering
-from haop.runtimes.compose.preflight import pull_missing
-from haop.runtimes.jobs import RunningJob, StepFailed, values
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 

@@ -8,9 +8,9 @@ from typing import Any, Self
 from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRecord, Dump, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.core.operations.init import Protection
 from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS
-from haop.operations.init import Protection
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from haop.cluster import Cluster, adopted_volume
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.cluster.feature import Feature
+from haop.core.state.records import replacement
 from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
-from haop.state.core import replacement
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated
 

@@ -15,14 +15,14 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.clients.docker import listing
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
-from haop.cluster import Cluster, adopted_volume
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.project import Project, unfinished
 from haop.endpoint.config import PrimaryEndpoint
 from haop.guard import application_stack, process
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.project import Project, unfinished
 from haop.system.clock import SYSTEM_CLOCK
 
 _REMOVAL_SHOWN = timedelta(days=1)

@@ -6,11 +6,11 @@ the cluster has no backups, which could be newer.
 
 from haop.application.adoption_record import AdoptionRecord
 from haop.backup.config import Archive
-from haop.cluster import Cluster, adopted_volume
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.state.records import replacement
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.state.core import replacement
 
 _BY = "up"  # in the record of the replacement
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from haop.adoption.container import connect_client
 from haop.application.adoption_record import AdoptionRecord
+from haop.core.operations.init import name_from
+from haop.core.project import CONFIG, ENV, applied
+from haop.core.runtimes.compose import applied_volume
+from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Refused
 from haop.model.named_folder import folder_in
-from haop.operations.init import name_from
-from haop.project import CONFIG, ENV, applied
-from haop.runtimes.compose import applied_volume
-from haop.state.core.configuration import ADOPTION
 from haop.system.tolerance import tolerated
 
 _RECORD = ADOPTION.in_project

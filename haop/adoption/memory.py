@@ -7,8 +7,8 @@ from dataclasses import replace
 from haop.adoption.container import connect_client
 from haop.adoption.facts import AdoptionPlan, OldContainer, Remark
 from haop.clients.docker import kernel
+from haop.core.operations import sizing
 from haop.model.config.spec import ClusterSpec
-from haop.operations import sizing
 
 _MB = 2**20
 _DEFAULT_BUFFERS = 128 * _MB

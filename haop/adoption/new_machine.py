@@ -11,12 +11,12 @@ from haop.application import compose_project, override_file, relocation, start_c
 from haop.application.adoption_record import Account, AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project
+from haop.core.runtimes.compose.preflight import pull_missing
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import node_image
 from haop.model.settings import SUPERUSER
-from haop.project import Project
-from haop.runtimes.compose.preflight import pull_missing
 from haop.system.progress import Progress
 
 NO_CONTAINER = "0" * 64

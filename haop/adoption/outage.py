@@ -7,10 +7,10 @@ from haop.adoption import verification
 from haop.adoption.container import OldContainerClient
 from haop.application import database_service, override_file
 from haop.application.adoption_record import AdoptionRecord
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.outage import Outage
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
-from haop.operations.outage import Outage
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

@@ -13,11 +13,11 @@ from haop.application.adoption_record import AdoptedVolume
 from haop.application.compose_project import ComposeProject
 from haop.application.markers import END
 from haop.application.override import Override
+from haop.core.project import rendering
 from haop.endpoint import adopted_service
 from haop.errors import HaopError
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
-from haop.project import rendering
 from haop.system import state_file
 
 _INNER_PORT = 5432

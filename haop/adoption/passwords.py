@@ -19,18 +19,18 @@ from haop.application import compose_project, logins
 from haop.application.adoption_record import AdoptionRecord
 from haop.clients.postgres import replication, roles
 from haop.clients.postgres.connection import BoundedConnection, connected
-from haop.cluster import Cluster, sessions
+from haop.core.cluster import Cluster, sessions
+from haop.core.operations.apply import save_edits
+from haop.core.project import ENV, Edit, env_file, retired_passwords
+from haop.core.project.audit import record
+from haop.core.state.record import Record
+from haop.core.state.records import replacement
+from haop.core.state.records.passwords import HELD_PASSWORDS
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
-from haop.operations.apply import save_edits
-from haop.project import ENV, Edit, env_file, retired_passwords
-from haop.project.audit import record
-from haop.state.core import replacement
-from haop.state.core.passwords import HELD_PASSWORDS
-from haop.state.record import Record
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger(__name__)

@@ -22,14 +22,14 @@ from haop.clients.docker.compose import check_version
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.volumes import exists
 from haop.clients.postgres import roles
+from haop.core.operations import init
+from haop.core.operations.init import check_config, free_ports, name_from
+from haop.core.project import CONFIG, adopted_projects, env_file, load, location, rendering
+from haop.core.runtimes.compose import spare_ports
+from haop.core.runtimes.local.processes import port_holder
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
-from haop.operations import init
-from haop.operations.init import check_config, free_ports, name_from
-from haop.project import CONFIG, adopted_projects, env_file, load, location, rendering
-from haop.runtimes.compose import spare_ports
-from haop.runtimes.local.processes import port_holder
 from haop.system.alongside import alongside
 from haop.system.progress import NO_PROGRESS, Progress
 

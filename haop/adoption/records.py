@@ -1,6 +1,6 @@
 """What only the adoption stores; `haop.application.adoption_record` has the record of its progress."""
 
-from haop.state.record import Record
+from haop.core.state.record import Record
 
 AGREED_PASSWORDS = Record(
     "secrets/agreed_passwords.json",

@@ -7,13 +7,13 @@ from pathlib import Path
 from haop.application import override_file, relocation
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.apply import save_edits
+from haop.core.project import CONFIG, Edit, guard_hold
+from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
+from haop.core.state.records.failover import PAUSE_DOWN
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.operations.apply import save_edits
-from haop.project import CONFIG, Edit, guard_hold
-from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
-from haop.state.core.failover import PAUSE_DOWN
 from haop.system.progress import Progress
 
 

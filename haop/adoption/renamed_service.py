@@ -20,11 +20,11 @@ from haop.application.override import Override
 from haop.clients.docker import listing
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.engine import translate_errors
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.apply import save_edits
+from haop.core.project import CONFIG, Edit, Project, claims, toml_text
 from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import CommandFailed
-from haop.operations.apply import save_edits
-from haop.project import CONFIG, Edit, Project, claims, toml_text
 from haop.system.progress import Progress
 
 _LOG = logging.getLogger(__name__)

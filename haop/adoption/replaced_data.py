@@ -6,18 +6,18 @@ from haop.backup import repository
 from haop.backup.config import Archive
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService
-from haop.cluster import Cluster, adopted_volume
-from haop.engines.base import ignore_event
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.engines.base import ignore_event
+from haop.core.operations import down, failover, outage, status, up
+from haop.core.operations.apply import apply
+from haop.core.project import losses
+from haop.core.project.audit import audited
+from haop.core.state.records import replacement
+from haop.core.state.records.failover import OPEN_LOSSES
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import application_stack, process
 from haop.model.hint import Hint
 from haop.model.server import Role
-from haop.operations import down, failover, outage, status, up
-from haop.operations.apply import apply
-from haop.project import losses
-from haop.project.audit import audited
-from haop.state.core import replacement
-from haop.state.core.failover import OPEN_LOSSES
 from haop.system.progress import Progress
 
 

@@ -9,12 +9,12 @@ from haop.adoption import adopt, afresh, repair, replaced_data, summary
 from haop.adoption.facts import AdoptionPlan
 from haop.adoption.lone_volume import MayLackCommits
 from haop.application.adoption_record import AdoptionRecord
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.status import Assessment
+from haop.core.project import load, location
 from haop.errors import HaopError, Refused
 from haop.model.finding import Severity
 from haop.model.hint import Hint, with_folder
-from haop.operations.status import Assessment
-from haop.project import load, location
 from haop.system.dialogue import Operator, on_interrupt
 
 

@@ -10,13 +10,13 @@ from haop.application import compose_project, database_service, override_file, o
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.clients.docker.containers import ADOPTED, ADOPTED_SERVICE_OF
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import claims
+from haop.core.state.records import replacement
 from haop.endpoint import adopted_service
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import DeadlineExceeded, HaopError
-from haop.project import claims
-from haop.state.core import replacement
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from haop.core.operations.status import Assessment
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Severity
-from haop.operations.status import Assessment
 
 
 def lines(spec: ClusterSpec, assessment: Assessment, haop: str) -> Iterator[str]:

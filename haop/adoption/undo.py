@@ -20,18 +20,18 @@ from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.repository import local_time
 from haop.clients.postgres.roles import READER
-from haop.cluster import Cluster, row_counters
-from haop.engines.base import ignore_event
+from haop.core.cluster import Cluster, row_counters
+from haop.core.engines.base import ignore_event
+from haop.core.operations import down, outage, switchover, up
+from haop.core.project import CONFIG, ENV, Project, applied, guard_hold
+from haop.core.project.audit import audited
+from haop.core.state.records import pairing
+from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE, TLS_FOLDER
+from haop.core.state.records.passwords import SECRETS_FOLDER
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
-from haop.operations import down, outage, switchover, up
-from haop.project import CONFIG, ENV, Project, applied, guard_hold
-from haop.project.audit import audited
-from haop.state.core import pairing
-from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE, TLS_FOLDER
-from haop.state.core.passwords import SECRETS_FOLDER
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder

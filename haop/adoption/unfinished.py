@@ -4,10 +4,10 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from haop.core.project import Project, locks
+from haop.core.project.unfinished import Unfinished, interrupted_finding
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, interrupted_finding
 
 _ALLOWED_COMMANDS = frozenset({"adopt", "adopt --undo", "doctor", "report"})
 

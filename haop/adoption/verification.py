@@ -17,7 +17,7 @@ from haop.clients.docker import helpers, libpq, temporary
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.files import packed
 from haop.clients.postgres.connection import Login
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.endpoint import running
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint
 from haop.errors import DeadlineExceeded, HaopError

@@ -5,7 +5,7 @@ own host off from the leader, and then says so in etcd: that is its vote. Once e
 acknowledge nothing, and its key is deleted. Patroni elects the next leader as usual.
 
 Invariant: a node whose vote is in etcd confirms nothing to that leader. Silence only decides when to act; safety does
-not depend on it. tests/hosts/model.py searches all histories, and lists the assumptions.
+not depend on it. tests/core/hosts/model.py searches all histories, and lists the assumptions.
 """
 
 from collections.abc import Mapping

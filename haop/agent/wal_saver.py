@@ -1,7 +1,7 @@
 """Keeps the WAL that a rewind or a clone is about to discard, and reports its acknowledged commits as lost.
 
-The WAL goes where the node script of one machine puts it, and `haop.engines.discarded_wal` collects it from there. The
-loss goes to etcd, where `haop.project.losses` reads it for every operator and for the notifier.
+The WAL goes where the node script of one machine puts it, and `haop.core.engines.discarded_wal` collects it from there. The
+loss goes to etcd, where `haop.core.project.losses` reads it for every operator and for the notifier.
 """
 
 import json
@@ -70,7 +70,7 @@ def commits_waited(state: Mapping[str, str], timeline: int) -> bool:
 
     Patroni then promotes only a standby that has all acknowledged ones: the discarded commits were still waiting.
     """
-    since = json.loads(state.get("sync-since", "{}"))  # haop.engines.patroni.dynamic_configuration writes it
+    since = json.loads(state.get("sync-since", "{}"))  # haop.core.engines.patroni.dynamic_configuration writes it
     is_earlier = "system" in since and since["system"] == state.get("initialize") and timeline < since["timeline"]
     return bool(json.loads(state.get("config", "{}")).get("synchronous_mode")) and not is_earlier
 
@@ -82,7 +82,7 @@ def log(message: str) -> None:
 def loss_of(
     node: str, timeline: int, begin: int, end: int | None, why: str, *, kept: str | None = None
 ) -> etcd.Document:
-    """The fields of a `haop.project.losses.Loss`."""
+    """The fields of a `haop.core.project.losses.Loss`."""
     at = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
     return {"node": node, "timeline": timeline, "begin": begin, "end": end, "why": why, "kept": kept, "at": at}
 

@@ -9,13 +9,13 @@ from shlex import quote
 from typing import Self
 
 from haop.application.override import Override
+from haop.core.project.identity import folders_of
+from haop.core.state.record import converted
+from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Refused
 from haop.model.config.sections import image_layout
 from haop.model.hint import Hint
 from haop.model.versions import POSTGRES_VERSIONS
-from haop.project.identity import folders_of
-from haop.state.core.configuration import ADOPTION
-from haop.state.record import converted
 
 
 @dataclass(frozen=True, slots=True)

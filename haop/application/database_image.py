@@ -7,8 +7,8 @@ from haop.application import compose_project, override_file, without_override
 from haop.application.override import Override
 from haop.application.records import DECLARED_IMAGE, DeclaredImage
 from haop.clients.docker.registry import tag_of
+from haop.core.project import Project, applied, locks
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.project import Project, applied, locks
 
 
 def image_for_override(spec: ClusterSpec, declared: str | None) -> str | None:

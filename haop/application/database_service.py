@@ -13,15 +13,15 @@ from haop.application import (
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.clients.docker import port_errors
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import render
+from haop.core.project import claims, identity
+from haop.core.state.records.configuration import ADOPTION
 from haop.endpoint import adopted_service
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import CommandFailed
 from haop.model.service import State
-from haop.operations import render
-from haop.project import claims, identity
-from haop.state.core.configuration import ADOPTION
 from haop.system.progress import Progress
 
 

@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
+from haop.core.project import rendering
 from haop.model.config.spec import ClusterSpec
-from haop.project import rendering
 from haop.system import state_file
 
 NAME = ".gitignore"

@@ -10,7 +10,7 @@ from haop.application import path_origins, yaml_nodes
 from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.yaml_nodes import Node, YamlError
-from haop.project import env_file
+from haop.core.project import env_file
 
 _VARIABLE = re.compile(r"\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}|\$(\w+)")
 

@@ -16,9 +16,9 @@ from haop.application.data_directory import DataDirectory
 from haop.application.omissions import Omission
 from haop.clients.docker.containers import IDENTITY, Containers
 from haop.clients.docker.engine import translate_errors
+from haop.core.project.location import adopted_projects
+from haop.core.state import directory
 from haop.model.config.spec import ClusterSpec
-from haop.project.location import adopted_projects
-from haop.state import directory
 
 _SYSTEM_TREES = (
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib32", "/lib64", "/proc", "/run", "/sbin", "/snap", "/sys", "/usr",

@@ -14,10 +14,10 @@ from typing import Any
 from haop.application import compose_project, markers, override_text
 from haop.application.markers import OVERRIDE_BLOCK
 from haop.application.override import Override
+from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.named_folder import folder_in
-from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 from haop.system import state_file
 
 # Formatters and linters put `---` before the override's first comment. Compose rejects a document without content.

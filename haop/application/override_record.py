@@ -9,7 +9,7 @@ from dataclasses import replace
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.application.records import HOSTS_OVERRIDE
-from haop.project import Project
+from haop.core.project import Project
 
 
 def override_of(project: Project) -> Override | None:

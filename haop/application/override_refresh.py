@@ -4,11 +4,11 @@ from dataclasses import replace
 
 from haop.application import database_image, override_file, override_text, relocation
 from haop.application.override import Override
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import render
+from haop.core.operations.apply import apply
+from haop.core.project import Project, load
 from haop.endpoint import running
-from haop.operations import render
-from haop.operations.apply import apply
-from haop.project import Project, load
 from haop.system.progress import Progress
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from haop.application.override import Override
-from haop.state.record import Deleted, Entry, Location, Record
+from haop.core.state.record import Deleted, Entry, Location, Record
 
 HOSTS_OVERRIDE = Record(
     "service.json",

@@ -10,9 +10,9 @@ from typing import Any
 from haop.application import compose_project, override_file, override_text
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.core.project import CONFIG, toml_text
+from haop.core.state.records.configuration import ORIGINAL_COMPOSE_FILE
 from haop.errors import HaopError, Refused
-from haop.project import CONFIG, toml_text
-from haop.state.core.configuration import ORIGINAL_COMPOSE_FILE
 
 
 def has_moved(override: Override, root: Path) -> bool:

@@ -14,9 +14,9 @@ from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.clients.docker import other_project
 from haop.clients.docker.other_project import Container
+from haop.core.project import Project
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.hint import Hint
-from haop.project import Project
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from haop.application import compose_project, relocation, start_scripts
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
-from haop.project import ENV
+from haop.core.project import ENV
 
 _SETS_COMPOSE_FILE = re.compile(rb"(?m)^(\xef\xbb\xbf)?\s*(export\s+)?COMPOSE_FILE\s*[=:]")
 

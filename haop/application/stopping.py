@@ -12,8 +12,8 @@ from haop.application.override_record import override_of
 from haop.application.records import STOPPED_APPLICATION, StoppedContainers
 from haop.clients.docker import other_project
 from haop.clients.docker.other_project import Container, OtherProject, stop_order
+from haop.core.project import Project
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.project import Project
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 

@@ -11,14 +11,14 @@ from haop.backup.repository import Backup, Health, History, Lineage, Repository
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project.audit import audited
 from haop.errors import HaopError, NoPrimary
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.project.audit import audited
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

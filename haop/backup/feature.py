@@ -13,8 +13,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from haop.backup.config import DOCKER_DATA, Archive, Offsite, archives
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.project import planned_work
+from haop.core.state.records import replacement
+from haop.core.state.records.replacement import Replacement, Task
 from haop.errors import HaopError
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
@@ -23,9 +26,6 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
-from haop.project import planned_work
-from haop.state.core import replacement
-from haop.state.core.replacement import Replacement, Task
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 

@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.backup.config import A_FOLDER, DOCKER_DATA, FOLDER, Archive, archives
 from haop.backup.layout import FETCHING, IDENTIFIER, SWITCHING, may_precede_identifier
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.sections import image_layout
 from haop.model.hint import Hint

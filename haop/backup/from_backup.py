@@ -16,18 +16,18 @@ from haop.backup.recovery import Recovery
 from haop.backup.repository import Backup, History, Lineage, Repository, local_time
 from haop.backup.restore import node_to_restore, require_hosts, restorable
 from haop.backup.service import BackupService, OffsiteStore, started
-from haop.cluster import Cluster, adopted_volume
-from haop.cluster.feature import features, prepare_machine
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.cluster.feature import features, prepare_machine
+from haop.core.operations import declared
+from haop.core.operations.apply import apply
+from haop.core.project import applied, locks
+from haop.core.project.audit import audited
+from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
 from haop.model.service import State
-from haop.operations import declared
-from haop.operations.apply import apply
-from haop.project import applied, locks
-from haop.project.audit import audited
-from haop.state.core import replacement
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress

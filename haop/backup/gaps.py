@@ -8,9 +8,9 @@ from haop.backup import choice
 from haop.backup.config import Archive
 from haop.backup.repository import ArchiveGap, Backup, Repository
 from haop.backup.service import BackupService
+from haop.core.project import Project, planned_work
 from haop.model.finding import Finding, Severity
 from haop.model.lsn import Lsn
-from haop.project import Project, planned_work
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated
 

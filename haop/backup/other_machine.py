@@ -1,10 +1,10 @@
 """Tells the operator that the backups from before a `haop promote` or a `haop move` are elsewhere. Pure."""
 
 from haop.backup.choice import Target
+from haop.core.state.records.pairing import Pairing
 from haop.errors import Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
-from haop.state.core.pairing import Pairing
 
 
 def with_hint(refusal: Refused, target: Target, paired: Pairing | None) -> Refused:

@@ -9,7 +9,7 @@ from haop.backup import commands, folder
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.service import BackupService, concise_errors, started
 from haop.clients.postgres import replication
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model.lsn import Lsn
 from haop.model.service import State

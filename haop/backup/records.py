@@ -1,6 +1,6 @@
 """What backups and restores store outside of the repository; `layout.py` describes the repository."""
 
-from haop.state.record import Deleted, Entry, Kind, Location, Record
+from haop.core.state.record import Deleted, Entry, Kind, Location, Record
 
 RESTORING_NODE = Record(
     "restoring",

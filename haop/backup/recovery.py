@@ -14,11 +14,11 @@ from haop.backup.config import Archive
 from haop.backup.records import RESTORING_NODE
 from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService, concise_errors
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.state.records import pairing
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.state.core import pairing
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 

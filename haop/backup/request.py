@@ -7,13 +7,13 @@ from haop.backup import from_backup, restore, sequences
 from haop.backup.config import archive_with_files
 from haop.backup.recovery import Recovery
 from haop.backup.store import outdated_files
-from haop.cluster import Cluster
-from haop.cluster.feature import features
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import features
+from haop.core.operations import placement, rejoin, up, up_steps
+from haop.core.operations.status import Assessment
+from haop.core.project import differences, locks
 from haop.errors import HaopError
 from haop.model.hint import Hint
-from haop.operations import placement, rejoin, up, up_steps
-from haop.operations.status import Assessment
-from haop.project import differences, locks
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.tolerance import tolerated
 

@@ -12,19 +12,19 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
-from haop.cluster.feature import prepare_replacement
-from haop.engines.base import Restorable
-from haop.engines.nodes import observe_after_stall
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import prepare_replacement
+from haop.core.engines.base import Restorable
+from haop.core.engines.nodes import observe_after_stall
+from haop.core.operations import declared, outage, status, up, up_steps
+from haop.core.project import guard_hold
+from haop.core.project.audit import audited
+from haop.core.state.records import pairing, replacement
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config import limits
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.operations import declared, outage, status, up, up_steps
-from haop.project import guard_hold
-from haop.project.audit import audited
-from haop.state.core import pairing, replacement
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

@@ -10,12 +10,12 @@ from dataclasses import dataclass, replace
 
 from haop.agent import maintenance
 from haop.clients.postgres.connection import BoundedConnection, connected, query
-from haop.cluster import Cluster
-from haop.engines.base import Upgradable
+from haop.core.cluster import Cluster
+from haop.core.engines.base import Upgradable
+from haop.core.project import rendering
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.service import Endpoint, Job
 from haop.model.text import one_line
-from haop.project import rendering
 from haop.system.progress import Progress
 
 REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"

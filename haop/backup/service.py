@@ -12,15 +12,15 @@ from haop.backup.choice import Scan
 from haop.backup.config import Archive, Offsite, archives
 from haop.backup.repository import Lineage, Repository
 from haop.backup.store_hint import store_hint
-from haop.cluster import Cluster
-from haop.cluster.feature import prepare_machine
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import prepare_machine
+from haop.core.operations import render
+from haop.core.operations.apply import apply
+from haop.core.project import applied, locks, migration
 from haop.errors import HaopError, Refused
 from haop.model.health import SILENT_HOST, not_mounted_finding
 from haop.model.hint import Hint, only_up
 from haop.model.service import Problem, Service, State
-from haop.operations import render
-from haop.operations.apply import apply
-from haop.project import applied, locks, migration
 from haop.system.progress import NO_PROGRESS
 
 _REASON = re.compile(r"haop: |(?:ERROR|FATAL): +")  # the reason follows the last match
@@ -214,7 +214,7 @@ def _refuse_move(cluster: Cluster, name: str) -> None:
     """
     if not cluster.project.spec.hosts:
         return
-    from haop.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
+    from haop.core.runtimes.hosts.runtime import HostsRuntime  # noqa: PLC0415 - slow, and only needed over hosts
 
     assert isinstance(cluster.runtime, HostsRuntime)
     if former := cluster.runtime.former_host(name):

@@ -18,16 +18,16 @@ from haop.backup.recovery import Recovery
 from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
 from haop.clients.postgres.connection import connected, query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import down, init, placement, render
+from haop.core.operations.apply import apply
+from haop.core.operations.init import InitOptions
+from haop.core.project import CONFIG, ENV, env_file, rendering, toml_text
+from haop.core.state.records.runtimes import SERVICE_SECRETS
 from haop.errors import Refused
 from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
-from haop.operations import down, init, placement, render
-from haop.operations.apply import apply
-from haop.operations.init import InitOptions
-from haop.project import CONFIG, ENV, env_file, rendering, toml_text
-from haop.state.core.runtimes import SERVICE_SECRETS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated

@@ -1,6 +1,6 @@
 """Rebuilds the visibility maps that a restore has left out: see `delete_maps` in `templates/backup/restore.sh`."""
 
-from haop.cluster import Cluster, sessions
+from haop.core.cluster import Cluster, sessions
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

@@ -11,7 +11,7 @@ import psycopg
 from haop.check import compare, queries, repair
 from haop.check.results import Answer, Contents, NotRead, Reading, TableName, Unreadable
 from haop.clients.postgres.connection import Login, connected, query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.service import State

@@ -11,15 +11,15 @@ from haop.check.compare import TableComparison
 from haop.check.results import Check, CheckReport, NotRead, Outcome, Reading, Unreadable, judge_role, judge_tables
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import Login, Unanswered, connected
-from haop.cluster import Cluster, access
+from haop.core.cluster import Cluster, access
+from haop.core.operations import status as status_operation
+from haop.core.operations.status import Assessment
+from haop.core.project.audit import record
 from haop.errors import ConnectionFailed, HaopError, NoPrimary, Refused
 from haop.model.config.table import did_you_mean
 from haop.model.diagnosis import hba_problems
 from haop.model.hint import Hint
 from haop.model.status import NoAnswer, Reachable, Unreachable, no_primary_error
-from haop.operations import status as status_operation
-from haop.operations.status import Assessment
-from haop.project.audit import record
 from haop.system.progress import Progress
 
 # A query on a standby may block replay for 10 s (max_standby_streaming_delay in the rendered settings).

@@ -14,7 +14,7 @@ from haop.backup.tables import restore
 from haop.backup.tables.selection import TableSelection
 from haop.cli.dialogue import Terminal, prompt
 from haop.cli.output import changes as results
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.system.clock import SYSTEM_CLOCK
 

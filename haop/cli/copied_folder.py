@@ -8,11 +8,11 @@ from typing import Any
 
 from haop.backup.config import Archive
 from haop.cli.dialogue import Terminal
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, load, peek, project_folder
+from haop.core.state.record import Damaged
+from haop.core.state.records import replacement
 from haop.errors import BadConfiguration, Refused
-from haop.project import Project, load, peek, project_folder
-from haop.state.core import replacement
-from haop.state.record import Damaged
 
 # The commands that delete or replace data or backups: always, or with one of these parameters.
 DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
@@ -127,7 +127,7 @@ def _harms_hosts(project: Project, original_folder: Path) -> bool:
     A copied folder has its own records, which become outdated. Other hosts in it would move the original there, and a
     shorter retention would expire backups.
     """
-    from haop.project import shared_configuration
+    from haop.core.project import shared_configuration
 
     copied, original = peek(project.root), peek(original_folder)
     if not (copied and original):

@@ -51,7 +51,7 @@ def demo(
     """
     from haop.cli.commands import cluster, logs, setup, status
     from haop.cli.drill import commands
-    from haop.operations.init import runs_only_in_containers
+    from haop.core.operations.init import runs_only_in_containers
 
     runtime = runtime or ("compose" if not web and runs_only_in_containers() else "local")
     start_step = partial(_start_step, ctx)

@@ -12,7 +12,7 @@ from haop.cli.output import Result, show, styled
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.project import Project
+    from haop.core.project import Project
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,14 +90,14 @@ class Terminal:
 
 def prompt(question: str, default: str | None) -> str:
     """Ask a question, and return the text that the operator types. No lock is held meanwhile."""
-    from haop.cluster import command_lock
+    from haop.core.cluster import command_lock
 
     typed = command_lock.ask(lambda: typer.prompt(question, default=default, show_default=bool(default), err=True))
     return str(typed).strip()
 
 
 def _yes(question: str, *, default: bool = False) -> bool:
-    from haop.cluster import command_lock
+    from haop.core.cluster import command_lock
 
     return command_lock.ask(lambda: typer.confirm(question, default=default, err=True))
 
@@ -111,7 +111,7 @@ def warn_of_variables(project: "Project") -> None:
 @contextmanager
 def warning_if_interrupted(project: "Project") -> Iterator[None]:
     """Warn of an unrepaired fault after the block, with -q too: the operator must know that the cluster is broken."""
-    from haop.project import intent
+    from haop.core.project import intent
 
     try:
         yield

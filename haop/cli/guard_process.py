@@ -12,15 +12,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from haop import project
 from haop.cli import terminal
-from haop.cluster import Cluster
+from haop.core import project
+from haop.core.cluster import Cluster
+from haop.core.operations import lost_state_directory
+from haop.core.project import applied, guard_exit
+from haop.core.state import directory
 from haop.errors import HaopError, Refused
 from haop.guard import own_container, process
 from haop.model.config import limits
-from haop.operations import lost_state_directory
-from haop.project import applied, guard_exit
-from haop.state import directory
 from haop.system import priority, privileges
 
 _LOG = logging.getLogger("haop.guard")

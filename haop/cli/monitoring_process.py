@@ -7,8 +7,8 @@ import logging
 import sys
 from pathlib import Path
 
-from haop import project
-from haop.cluster import Cluster
+from haop.core import project
+from haop.core.cluster import Cluster
 from haop.monitoring import of_guard
 
 

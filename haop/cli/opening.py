@@ -12,9 +12,9 @@ from haop.cli.options import become_owner, folder
 from haop.errors import ConnectionFailed, HaopError, Refused, SettingsRejected
 
 if TYPE_CHECKING:
-    from haop.cluster import Cluster
-    from haop.operations.desired_configuration import DesiredConfiguration
-    from haop.project import Project
+    from haop.core.cluster import Cluster
+    from haop.core.operations.desired_configuration import DesiredConfiguration
+    from haop.core.project import Project
 
 _ON_A_FOLLOWER = {
     "up", "down", "status", "render", "rebuild", "follow", "promote", "logs", "events", "psql", "dsn", "doctor",
@@ -55,8 +55,8 @@ def open_cluster(
         Refused: another haop command, or the guard, is changing the cluster.
     """
     from haop.cli.copied_folder import require_project_folder, warn_of_copied_folder
-    from haop.cluster import Cluster, command_lock
-    from haop.project import migration
+    from haop.core.cluster import Cluster, command_lock
+    from haop.core.project import migration
 
     root = enter_project(ctx)
     wanted = _read(root, reads, has_data=not replacing)
@@ -98,7 +98,7 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
     Raises:
         Refused: there is no project, or its owner cannot run haop.
     """
-    from haop import project
+    from haop.core import project
     from haop.system import privileges
 
     if as_root and os.geteuid() == 0 and (owner := privileges.controlling_user(root := project.find(folder(ctx)))):
@@ -112,8 +112,8 @@ def load_project(ctx: typer.Context, *, as_root: bool = False, reads: Reads = Re
 
 def enter_project(ctx: typer.Context) -> Path:
     """Return the project folder, after restoring a lost state directory. Root switches to its owner, and says so."""
-    from haop import project
-    from haop.operations import lost_state_directory
+    from haop.core import project
+    from haop.core.operations import lost_state_directory
 
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
@@ -129,8 +129,8 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
     """
     if not (project := ctx.meta.get(_PROJECT)):
         return
+    from haop.core.project import CONFIG, unfinished
     from haop.model.config.reading import stray_key_hint
-    from haop.project import CONFIG, unfinished
 
     if isinstance(error, SettingsRejected) and error.unknown_parameter:
         error.hint = stray_key_hint(project.root / CONFIG, key=error.unknown_parameter) or error.hint
@@ -143,7 +143,7 @@ def lead_out(ctx: typer.Context, error: HaopError) -> None:
 
 
 def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "DesiredConfiguration":
-    from haop.operations import desired_configuration
+    from haop.core.operations import desired_configuration
 
     opened = desired_configuration.applied_project(root)
     if reads is Reads.FOLDER_IF_LOST:
@@ -158,7 +158,7 @@ def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "DesiredConfigu
 
 
 def _has_lost_its_nodes(project: "Project") -> bool:
-    from haop.cluster import Cluster
+    from haop.core.cluster import Cluster
     from haop.model.service import State
 
     runtime = Cluster.of(project).runtime
@@ -171,8 +171,8 @@ def _provide_stack(cluster: "Cluster") -> None:
     After `haop down`, Compose creates each container from `stack/` once a command needs it.
     """
     from haop.cli.dialogue import Terminal
-    from haop.operations import desired_configuration, render
-    from haop.project import guard_hold
+    from haop.core.operations import desired_configuration, render
+    from haop.core.project import guard_hold
 
     project = cluster.project
     if (
@@ -186,8 +186,8 @@ def _provide_stack(cluster: "Cluster") -> None:
 def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
     """Warn once for each command of edits that are not applied: the operator may expect them to count."""
     from haop.cli.output.console import warn
-    from haop.operations import desired_configuration
-    from haop.project import unfinished
+    from haop.core.operations import desired_configuration
+    from haop.core.project import unfinished
 
     if not (ctx.meta.get(_HAS_WARNED) or desired_configuration.problem(project)):
         ctx.meta[_HAS_WARNED] = True
@@ -196,7 +196,7 @@ def _warn_of_differences(ctx: typer.Context, project: "Project") -> None:
 
 
 def _warn_of_broken_folder(project: "Project") -> None:
-    from haop.operations import desired_configuration
+    from haop.core.operations import desired_configuration
 
     if error := desired_configuration.problem(project):
         from haop.cli.output.console import warn
@@ -219,7 +219,7 @@ def _announce(wanted: "DesiredConfiguration", *, ends_with_status: bool) -> None
 
 
 def _require_allowed(ctx: typer.Context, project: "Project", changing: str | None) -> None:
-    from haop.project import unfinished
+    from haop.core.project import unfinished
 
     command = changing or str(ctx.info_name)
     ctx.meta[_PROJECT] = project

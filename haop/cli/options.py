@@ -16,7 +16,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the plan, ch
 
 def _complete_node(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return node names for shell completion; none if no project can be read."""
-    from haop import project
+    from haop.core import project
 
     try:
         spec = project.load_folder(Path(ctx.find_root().params.get("folder") or Path())).spec

@@ -10,9 +10,9 @@ from typing import IO
 
 from haop.cli.output.console import ERR
 from haop.cli.psql_arguments import PsqlArguments
-from haop.cluster import Cluster
 from haop.connect import psql
 from haop.connect.login import Login, rights_hint
+from haop.core.cluster import Cluster
 from haop.errors import Refused
 
 # psql shows no SQLSTATE, so this matches the messages of insufficient_privilege; only a hint depends on it.

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from haop.cluster import Cluster
 from haop.connect.formats import CONNECT_SECONDS, FAST_CONNECT_SECONDS, Target, libpq
+from haop.core.cluster import Cluster
 from haop.endpoint import config
 from haop.errors import Refused
 from haop.model.config.endpoint import EVERY_ADDRESS

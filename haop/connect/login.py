@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from haop.cluster import Cluster
 from haop.connect import psql
+from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.config.container import NODE
 from haop.model.config.sections import PSQL_SETTING

@@ -10,11 +10,11 @@ from enum import StrEnum
 from typing import IO
 
 from haop.check import queries
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.base import PASSFILE_LINES
 from haop.errors import Refused
 from haop.model import authentication, settings
 from haop.model.status import no_primary_error
-from haop.runtimes.base import PASSFILE_LINES
 from haop.system.programs import run_in_terminal
 
 _CONNECT_SECONDS = "5"

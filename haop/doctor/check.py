@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TypeAlias
 
-from haop.cluster import unmanaged_hints
+from haop.core.cluster import unmanaged_hints
 from haop.doctor.facts import Facts
 from haop.model import catalogue
 from haop.model.finding import Finding, Gap, Severity

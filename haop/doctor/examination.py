@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from haop.core.project import Project
 from haop.doctor import fixes
 from haop.doctor.check import Check, CheckOutcome, Diagnosis, Group
 from haop.doctor.checks.cluster import CLUSTER
@@ -23,7 +24,6 @@ from haop.model import catalogue
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
-from haop.project import Project
 
 REGISTRY: tuple[Check, ...] = (
     *PROJECT,

@@ -8,16 +8,16 @@ from pathlib import Path
 from typing import Any
 
 from haop.backup.repository import Health
-from haop.cluster.trends import History
+from haop.core.cluster.trends import History
+from haop.core.operations.status import Assessment
+from haop.core.project import Secrets
+from haop.core.state.records.pairing import Pairing
 from haop.doctor.gather_hosts import Rules
 from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import ContainerFacts, EtcdMemberFacts, HostFacts, MachineFacts, ServerFacts
 from haop.model.finding import Finding, Gap
 from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, Reachable, Unreachable
-from haop.operations.status import Assessment
-from haop.project import Secrets
-from haop.state.core.pairing import Pairing
 
 FOLLOWER = "follower"  # among the proofs
 ALERT = "alert"  # among the proofs: any drill of an alert

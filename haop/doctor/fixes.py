@@ -7,19 +7,19 @@ from dataclasses import dataclass
 from haop.clients.etcd import client
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import render
+from haop.core.project import ENV, Project
+from haop.core.project.audit import audited
+from haop.core.runtimes.local import preflight
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.doctor.checks.containers import is_fenced_but_restartable
 from haop.doctor.checks.servers import unknown_slots
 from haop.doctor.checks.static import owner_only
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
-from haop.operations import render
-from haop.project import ENV, Project
-from haop.project.audit import audited
-from haop.runtimes.local import preflight
-from haop.state.core.runtimes import NODE_FOLDERS
-from haop.state.record import DOT_HAOP
 
 
 @dataclass(frozen=True, slots=True)

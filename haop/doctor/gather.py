@@ -11,7 +11,10 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 from haop.clients.postgres import binaries, examine
 from haop.clients.postgres.connection import REJECTED
-from haop.cluster import Cluster, certificate_expiry, trends
+from haop.core.cluster import Cluster, certificate_expiry, trends
+from haop.core.operations import status
+from haop.core.project import Project
+from haop.core.runtimes.local import preflight
 from haop.doctor import gather_hosts, gather_project, gather_protection
 from haop.doctor.facts import Facts
 from haop.doctor.gather_project import passwords
@@ -21,10 +24,7 @@ from haop.model.finding import Finding, Gap, not_examined
 from haop.model.server import Role
 from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, NodeStatus, Unreachable
-from haop.operations import status
 from haop.pooler import feature as pooler
-from haop.project import Project
-from haop.runtimes.local import preflight
 from haop.system.waiting import in_background
 from haop.unreplicated.findings import for_doctor
 from haop.unreplicated.survey import survey
@@ -330,7 +330,7 @@ def _disk(cluster: Cluster, node: str, container: ContainerFacts | Gap) -> DiskF
 
 def _hashes(cluster: Cluster) -> Mapping[str, str]:
     """The configuration hash of each service in stack/; empty if Compose cannot read it."""
-    from haop.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
+    from haop.core.runtimes.compose.runtime import ComposeRuntime  # noqa: PLC0415 - see above
 
     assert isinstance(cluster.runtime, ComposeRuntime)
     try:

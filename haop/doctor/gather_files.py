@@ -16,6 +16,7 @@ from haop.application.override_record import override_of
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker.containers import Containers
+from haop.core.project import Project
 from haop.errors import HaopError
 from haop.file_backup.records import SELECTION
 from haop.file_sync import synced_mounts
@@ -24,7 +25,6 @@ from haop.follow.application import coverage
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Gap
 from haop.peer.settings import link_of
-from haop.project import Project
 
 
 def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from haop.clients.etcd import client, https
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.hosts import ssh as reach
+from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.errors import HaopError
 from haop.model.admission import HOST_PREFIX, Admitted
 from haop.model.config.endpoint import EVERY_ADDRESS
@@ -17,8 +19,6 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.diagnosis import EtcdMemberFacts, HostFacts
 from haop.model.finding import Gap
 from haop.model.service import Endpoint, State
-from haop.runtimes.hosts import ssh as reach
-from haop.runtimes.hosts.runtime import HostsRuntime
 
 _ANY_NETWORK = ("0.0.0.0/0", "::/0")
 _SSH = 22

@@ -8,21 +8,21 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import render, salvage
+from haop.core.project import CONFIG, ENV, Project, Secrets
+from haop.core.runtimes.compose import bundle
+from haop.core.runtimes.local import preflight
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records.configuration import PRIVATE_KEY
+from haop.core.state.records.operations import EVENTS, SALVAGE
+from haop.core.state.records.passwords import SECRETS_FOLDER, SUPERUSER_PASSWORDS
+from haop.core.state.records.runtimes import NODE_FOLDERS, SERVICE_SECRETS
 from haop.doctor import gather_files
 from haop.doctor.facts import GitFacts, ProjectFacts, StackFacts
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
 from haop.model.finding import Gap
-from haop.operations import render, salvage
-from haop.project import CONFIG, ENV, Project, Secrets
-from haop.runtimes.compose import bundle
-from haop.runtimes.local import preflight
-from haop.state.core.configuration import PRIVATE_KEY
-from haop.state.core.operations import EVENTS, SALVAGE
-from haop.state.core.passwords import SECRETS_FOLDER, SUPERUSER_PASSWORDS
-from haop.state.core.runtimes import NODE_FOLDERS, SERVICE_SECRETS
-from haop.state.record import DOT_HAOP
 from haop.system import privileges
 from haop.system.programs import run
 

@@ -5,7 +5,10 @@ from datetime import UTC, datetime
 from haop.backup import commands as backups
 from haop.backup.repository import Health
 from haop.backup.store import recovery_file
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import CONFIG, ENV, Project
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing
 from haop.doctor import gather_files
 from haop.doctor.facts import ALERT, FOLLOWER, ProtectionFacts
 from haop.doctor.gather_project import from_here
@@ -19,9 +22,6 @@ from haop.model.finding import Gap
 from haop.monitoring import stored
 from haop.monitoring.config import service_name
 from haop.monitoring.feature import obstacle
-from haop.project import CONFIG, ENV, Project
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing
 
 
 def examine(project: Project, cluster: Cluster) -> ProtectionFacts:

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import Unanswered, query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drift.comparison import Definition, Drift, definition_of, is_same_setting
 from haop.drift.reading import SETTING
 from haop.model.config.sections import OWN_PARAMETERS

@@ -9,7 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from haop.backup.store import changes as store_changes
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration, status
+from haop.core.project import CONFIG, ENV, Edit, Project, audit, config_file, env_file, toml_text
 from haop.drift import alter_system, findings, reading
 from haop.drift.comparison import Drift
 from haop.drift.reading import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
@@ -18,8 +20,6 @@ from haop.drift.rollback import Start
 from haop.errors import BadConfiguration, HaopError, NoPrimary, Refused
 from haop.model.config.sections import SERVER_ENV
 from haop.model.status import ClusterStatus
-from haop.operations import desired_configuration, status
-from haop.project import CONFIG, ENV, Edit, Project, audit, config_file, env_file, toml_text
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 

@@ -5,8 +5,8 @@
 from collections.abc import Iterator
 from typing import ClassVar
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
 from haop.errors import HaopError
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus

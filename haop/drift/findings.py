@@ -6,7 +6,7 @@ A note has its advice in the message: with a hint it would change the exit code 
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drift import alter_system, lost_mounts
 from haop.drift.comparison import Drift
 from haop.drift.reading import DEFAULT_NETWORK

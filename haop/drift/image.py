@@ -8,7 +8,7 @@ from haop.application import images
 from haop.clients.docker import registry
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.engine import translate_errors
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import CommandFailed
 from haop.model.config.spec import node_image
 

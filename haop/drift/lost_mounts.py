@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drift.reading import MOUNT
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from haop.state.record import Deleted, Record
+from haop.core.state.record import Deleted, Record
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,15 +11,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path, PurePosixPath
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration, sizing, status, up
+from haop.core.operations.apply import apply
+from haop.core.project import ENV, Edit, Project, audit, differences, env_file, loading
 from haop.drift.records import FALLBACK, Fallback
 from haop.errors import HaopError, NodeEnded, Refused
 from haop.model.config.sections import SERVER_ENV
 from haop.model.service import State
 from haop.model.status import Unreachable
-from haop.operations import desired_configuration, sizing, status, up
-from haop.operations.apply import apply
-from haop.project import ENV, Edit, Project, audit, differences, env_file, loading
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 

@@ -11,7 +11,9 @@ from haop.application import override_file, override_record, override_text, relo
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.clients.docker.images import name_of
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.state.records import replacement
 from haop.drift import alter_system, image, reading
 from haop.drift.comparison import Comparison, Drift
 from haop.drift.image import ServiceImage
@@ -21,8 +23,6 @@ from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus
-from haop.operations import desired_configuration
-from haop.state.core import replacement
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

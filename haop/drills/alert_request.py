@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import heal
 from haop.drills import alerts, preflight
 from haop.drills.alerts import AlertDrill, AlertResult
 from haop.drills.measure import Result
 from haop.errors import Refused
 from haop.monitoring import channel
-from haop.operations import heal
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 

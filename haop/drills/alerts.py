@@ -7,7 +7,11 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import asdict, dataclass, field, replace
 
 from haop.clients.postgres.connection import Unanswered, connected, open_session
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import guard_hold, intent
+from haop.core.project.audit import audited
+from haop.core.state.records.operations import ALERT_DRILL
 from haop.drills import queries
 from haop.drills.measure import Result
 from haop.errors import ConnectionFailed, DeadlineExceeded, NoPrimary, Refused
@@ -18,11 +22,7 @@ from haop.monitoring import channel, messages
 from haop.monitoring.alerts import BY_NAME
 from haop.monitoring.channel import Delivery
 from haop.monitoring.config import service_name
-from haop.operations import status
 from haop.pooler.config import Pooler
-from haop.project import guard_hold, intent
-from haop.project.audit import audited
-from haop.state.core.operations import ALERT_DRILL
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress

@@ -3,17 +3,17 @@
 from datetime import timedelta
 
 from haop.clients.postgres.connection import Login
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.engines.nodes import observe_after_stall
+from haop.core.project import intent, planned_work
 from haop.drills import queries
-from haop.engines.nodes import observe_after_stall
 from haop.errors import NoPrimary
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, elapsed_seconds
-from haop.project import intent, planned_work
 from haop.system.clock import SYSTEM_CLOCK
 
 

@@ -8,14 +8,14 @@ from hashlib import sha256
 from pathlib import Path
 from statistics import median
 
+from haop.core.project import CONFIG, Project
+from haop.core.state.records.operations import ALERT_DRILL
 from haop.drills.measure import Result
 from haop.drills.report import Report
 from haop.errors import HaopError, Refused
 from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
 from haop.model.text import seconds
-from haop.project import CONFIG, Project
-from haop.state.core.operations import ALERT_DRILL
 
 LAST = "last"
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryFile
 
+from haop.core.project import Project
 from haop.drills import export, ledger
 from haop.drills.ledger import Ledger
 from haop.drills.page import page_of, suite_page
@@ -12,7 +13,6 @@ from haop.drills.records import DRILL_LEDGER, DRILL_PAGE
 from haop.drills.report import Report
 from haop.drills.series import Suite
 from haop.errors import HaopError, Refused
-from haop.project import Project
 
 _HTML = ".html"
 

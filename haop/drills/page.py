@@ -6,6 +6,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Self
 
+from haop.core.project import Project, rendering
 from haop.drills import summary
 from haop.drills.history import Evidence
 from haop.drills.ledger import Ledger, Log
@@ -17,7 +18,6 @@ from haop.drills.scenarios.base import Drill
 from haop.drills.series import Suite
 from haop.drills.summary import AnomalousRow, anomalous_rows
 from haop.model.text import shortened
-from haop.project import Project, rendering
 
 _SPAN_SECONDS, _MAX_SPANS = 0.05, 400
 _WIDTH, _HEIGHT = 720.0, 44.0

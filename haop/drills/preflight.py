@@ -6,16 +6,16 @@ from statistics import median
 from typing import NamedTuple
 
 from haop.clients.postgres.connection import Login, connected, query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.engines.base import SETTLED_SECONDS
+from haop.core.project import Project
 from haop.drills import history, queries
 from haop.drills.report import Expected, Report
 from haop.drills.scenarios.base import Drill
-from haop.engines.base import SETTLED_SECONDS
 from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import PACES, PatroniTimeouts
 from haop.model.service import Endpoint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.project import Project
 
 _LONGEST_TRANSACTION_SECONDS = 60.0
 _SPARE_CONNECTIONS = 5  # a reconnecting client may briefly hold two slots

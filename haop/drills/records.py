@@ -1,6 +1,6 @@
 """What drills store. `*` is the ID of a drill."""
 
-from haop.state.record import Deleted, Entry, Record
+from haop.core.state.record import Deleted, Entry, Record
 
 DRILL_REPORT = Entry("drills/*.json", about="The report of a drill.", deleted=Deleted.BY_USER)
 DRILL_PAGE = Record(

@@ -12,7 +12,8 @@ from typing import Any, Protocol, Self, TypedDict
 import msgspec
 
 from haop import __version__
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.state import mirror
 from haop.drills import ledger as ledger_file
 from haop.drills.ledger import Ledger, Page
 from haop.drills.measure import Measurement, Verdict, acknowledged_per_bucket, judge, measure
@@ -22,7 +23,6 @@ from haop.drills.stage import Stage
 from haop.drills.workload import AuditDetails, DrillOptions, Route
 from haop.model.config.drills import Objectives
 from haop.model.server import Server, format_version
-from haop.state import mirror
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 

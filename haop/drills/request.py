@@ -4,7 +4,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import heal, switchover
 from haop.drills import outputs, preflight
 from haop.drills.run import DrillRun, Plan
 from haop.drills.scenarios import require_known
@@ -13,7 +14,6 @@ from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, seconds
-from haop.operations import heal, switchover
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.unreplicated import unlogged

@@ -9,7 +9,12 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from haop.backup.changes import names
-from haop.cluster import Cluster, access
+from haop.core.cluster import Cluster, access
+from haop.core.engines.base import SETTLED_SECONDS
+from haop.core.operations import outage, status
+from haop.core.project import guard_hold, intent
+from haop.core.project.audit import audited
+from haop.core.state.records.operations import Intent
 from haop.drills import feature, history, preflight, queries, workload
 from haop.drills.ledger import Ledger, Source
 from haop.drills.measure import ENOUGH_WRITES
@@ -22,16 +27,11 @@ from haop.drills.series import Series, Suite
 from haop.drills.stage import OutageTooLong, Stage
 from haop.drills.web_clients import Pages
 from haop.drills.workload import DEFAULT_LOAD, DrillOptions, Workload
-from haop.engines.base import SETTLED_SECONDS
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.model.config.drills import Objectives
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.operations import outage, status
-from haop.project import guard_hold, intent
-from haop.project.audit import audited
-from haop.state.core.operations import Intent
 from haop.system.clock import SYSTEM_CLOCK, scaled
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress

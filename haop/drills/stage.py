@@ -11,16 +11,16 @@ from typing import TypeVar
 
 from haop.clients.postgres import observe
 from haop.clients.postgres.connection import Login, connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.engines import work
+from haop.core.engines.base import REJOIN_SECONDS
+from haop.core.project import guard_hold
+from haop.core.runtimes.base import Machines
 from haop.drills.ledger import ClusterEvent, Ledger, Source
-from haop.engines import work
-from haop.engines.base import REJOIN_SECONDS
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError
 from haop.guard import process
 from haop.model.server import Role
 from haop.model.service import Endpoint
-from haop.project import guard_hold
-from haop.runtimes.base import Machines
 from haop.system import waiting
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Work

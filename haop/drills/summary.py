@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+from haop.core.operations import salvage
 from haop.drills.ledger import Ledger, Operation
 from haop.drills.measure import ClientFigures, Measurement, Result
 from haop.drills.report import Application, Promoter, Report
@@ -11,7 +12,6 @@ from haop.drills.series import FIGURES, Series, Spread, spread
 from haop.model.config.deployment import CONTAINER
 from haop.model.lsn import Lsn
 from haop.model.text import seconds, size
-from haop.operations import salvage
 
 MEANINGS = {
     "lost": "acknowledged, but not on the new primary",

@@ -17,7 +17,8 @@ from typing import Any
 import psycopg
 
 from haop.clients.postgres.connection import BoundedConnection, Login, error_summary, open_connection
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import actor
 from haop.drills import queries
 from haop.drills.ledger import PACE_SECONDS, TRANSACTION_PACE_SECONDS, Ledger, Log, Outcome, lists_of
 from haop.endpoint import running
@@ -27,7 +28,6 @@ from haop.model.config.endpoint import LOOPBACK
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.project import actor
 from haop.system import waiting
 from haop.system.tolerance import tolerated
 
@@ -101,7 +101,7 @@ def _over_hosts(cluster: Cluster, target: str, *, loses_host: bool) -> Route | N
 
     The route goes through ssh: an endpoint may admit only the clients of its own host.
     """
-    from haop.runtimes.hosts import ssh  # noqa: PLC0415 - only needed over hosts
+    from haop.core.runtimes.hosts import ssh  # noqa: PLC0415 - only needed over hosts
 
     spec, found = cluster.project.spec, endpoint_over_hosts(cluster, target)
     if not (spec.endpoint and found) or (loses_host and found[1] == spec.host_of(target)):

@@ -247,7 +247,7 @@ def _secrets_over_hosts(context: SidecarContext) -> dict[str, str]:
 def _environment_over_hosts(context: SidecarContext) -> dict[str, str]:
     if not context.voters:
         return {}
-    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms
+    from haop.core.project import certificates  # noqa: PLC0415 - takes 30 ms
 
     return {
         "HAOP_LEADER_KEY": b64encode(f"/haop/{context.cluster}/leader".encode()).decode(),

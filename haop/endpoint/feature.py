@@ -9,19 +9,19 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
-from haop.cluster.routes import Route
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.cluster.routes import Route
+from haop.core.engines.base import EventCallback, Promotion
+from haop.core.runtimes.local.processes import port_holder
 from haop.endpoint import findings, network, running
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
-from haop.engines.base import EventCallback, Promotion
 from haop.errors import DeadlineExceeded, Refused
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.service import Endpoint, State
 from haop.model.status import ClusterStatus
-from haop.runtimes.local.processes import port_holder
 from haop.system.alongside import alongside
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

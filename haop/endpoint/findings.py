@@ -8,7 +8,8 @@ from functools import partial
 from typing import NamedTuple
 
 from haop.clients.postgres.connection import CONNECT_SECONDS, STALL_SECONDS, connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import locks
 from haop.endpoint import network, running
 from haop.endpoint.config import PrimaryEndpoint
 from haop.endpoint.running import Running
@@ -19,7 +20,6 @@ from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, one_line, shortened
-from haop.project import locks
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated
 

@@ -10,7 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import CONFIG, Project, applied, load, moved
 from haop.endpoint import adopted_service, rehearsal
 from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.endpoint.records import NETWORK_STACK
@@ -19,7 +20,6 @@ from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME, ProxySpec
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
-from haop.project import CONFIG, Project, applied, load, moved
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -173,7 +173,7 @@ def _project(spec: ClusterSpec) -> str:
 
 
 def _is_host(cluster: Cluster) -> bool:
-    from haop.runtimes.hosts import ssh
+    from haop.core.runtimes.hosts import ssh
 
     return any(map(ssh.is_this_machine, cluster.project.spec.hosts.machines))
 

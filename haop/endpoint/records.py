@@ -1,6 +1,6 @@
 """What the endpoint stores."""
 
-from haop.state.record import Location, Record
+from haop.core.state.record import Location, Record
 
 NETWORK_STACK = Record(
     "network.json",

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.endpoint import running
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.hint import Hint

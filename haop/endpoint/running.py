@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.endpoint.config import PrimaryEndpoint, ReplicaEndpoint, to_primary
 from haop.errors import HaopError
 from haop.model.service import State

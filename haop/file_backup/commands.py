@@ -4,7 +4,8 @@ import platform
 from dataclasses import replace
 
 from haop.backup.config import archive_with_files
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, audit
 from haop.errors import Degraded, HaopError
 from haop.file_backup import findings, jobs, mounts, pause
 from haop.file_backup.protocol import Repair
@@ -13,7 +14,6 @@ from haop.file_backup.status import StatusStore
 from haop.file_backup.task import Task, wal_position
 from haop.model.hint import only_up
 from haop.model.text import size
-from haop.project import Project, audit
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 

@@ -22,11 +22,11 @@ from haop.application.omissions import Omission
 from haop.clients.docker import listing
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.clients.docker.engine import translate_errors
+from haop.core.project import CONFIG
 from haop.file_backup import mount_table
 from haop.file_backup.layout import Layout
 from haop.file_backup.records import Selection
 from haop.file_sync.survey import service_users
-from haop.project import CONFIG
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 _FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{each}" for each in ("working_dir", "config_files", "environment_file"))

@@ -12,13 +12,13 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from haop.backup.config import archive_with_files
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.project import Project
 from haop.errors import HaopError, Refused
 from haop.file_backup.records import SELECTION, Status
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
-from haop.project import Project
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

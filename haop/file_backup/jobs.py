@@ -15,6 +15,7 @@ from haop.clients.docker import compose, file_jobs, file_workers
 from haop.clients.docker.containers import IDENTITY, Containers
 from haop.clients.docker.file_jobs import RunningWorker
 from haop.clients.docker.volumes import INTERNAL
+from haop.core.state.record import converted
 from haop.errors import HaopError
 from haop.file_backup.manifest import ROOT
 from haop.file_backup.protocol import (
@@ -31,7 +32,6 @@ from haop.file_backup.protocol import (
 from haop.file_backup.survey import Survey
 from haop.guard import config as guard
 from haop.model.text import one_line, shortened
-from haop.state.record import converted
 from haop.system import package
 from haop.system.progress import Progress
 

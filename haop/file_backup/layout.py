@@ -8,8 +8,8 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.declared import ComposeLocation, DeclaredProject
 from haop.application.mount_limits import MountLimits
+from haop.core.state.record import converted
 from haop.file_backup.records import Selection
-from haop.state.record import converted
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,8 @@ from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.engine import translate_errors
+from haop.core.project import Project
+from haop.core.state.records.configuration import PROTECTED_CONTAINER
 from haop.errors import CommandFailed, Refused
 from haop.file_backup import deployed, selection
 from haop.file_backup.layout import Layout
@@ -26,8 +28,6 @@ from haop.file_backup.records import Selection
 from haop.file_sync.survey import service_users
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
-from haop.project import Project
-from haop.state.core.configuration import PROTECTED_CONTAINER
 
 _ANONYMOUS_MARK = f"({Omission.ANONYMOUS})"  # after the name of a new mount that `haop up` cannot add
 

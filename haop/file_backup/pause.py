@@ -6,7 +6,7 @@ The files then belong to the other data. A restore would pair them with the back
 from contextlib import suppress
 from dataclasses import replace
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError
 from haop.file_backup.status import StatusStore
 from haop.model.config.container import NODE

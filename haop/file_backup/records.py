@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Any
 
+from haop.core.state.record import Deleted, Record
 from haop.file_backup.emptied import Contents
 from haop.file_backup.manifest import Manifest
 from haop.model.application_report import Image
-from haop.state.record import Deleted, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

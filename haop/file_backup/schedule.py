@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.state.records import pairing
 from haop.file_backup import pause
 from haop.file_backup.records import Status
 from haop.file_backup.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST, Task, versions, wal_position
-from haop.state.core import pairing
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 

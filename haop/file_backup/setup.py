@@ -12,7 +12,9 @@ from haop.backup.config import Archive, Offsite
 from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker import file_workers
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import CONFIG, Edit, Project, toml_text
+from haop.core.runtimes.hosts import ssh
 from haop.errors import HaopError
 from haop.file_backup import emptied, jobs, mounts, timer
 from haop.file_backup.mounts import Application
@@ -20,8 +22,6 @@ from haop.file_backup.records import SELECTION, Selection, Status
 from haop.file_backup.selection import EXCLUDED
 from haop.file_backup.status import StatusStore, save_selection, saved_selection
 from haop.file_backup.task import INCOMPLETE, Task, latest_selection, with_problem
-from haop.project import CONFIG, Edit, Project, toml_text
-from haop.runtimes.hosts import ssh
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

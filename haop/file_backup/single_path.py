@@ -16,7 +16,8 @@ from haop.backup.recovery import Recovery
 from haop.backup.repository import Repository
 from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.file_backup import choice, restore
 from haop.file_backup.choice import Choice
@@ -29,7 +30,6 @@ from haop.file_backup.restore import Place
 from haop.file_backup.task import latest_selection, repository_of
 from haop.guard import config as guard
 from haop.model.hint import Hint
-from haop.project.names import ID_KEY
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 

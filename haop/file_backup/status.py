@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Self
 
 from haop.clients.etcd import client
+from haop.core.project import Project
 from haop.file_backup.records import SELECTION, STATUS, Selection, Status
 from haop.model.service import Endpoint
-from haop.project import Project
 
 
 @dataclass(frozen=True, slots=True)

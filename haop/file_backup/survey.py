@@ -10,12 +10,12 @@ import sys
 from dataclasses import dataclass, replace
 
 from haop.application import yaml_nodes
+from haop.core.project import env_file
 from haop.file_backup import deployed, selection
 from haop.file_backup.deployed import Observed
 from haop.file_backup.layout import Layout
 from haop.file_backup.protocol import HOST
 from haop.file_backup.records import Selection
-from haop.project import env_file
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,8 @@ from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.backup.config import Archive, Offsite, archive_with_files
 from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project.names import ID_KEY
 from haop.errors import HaopError
 from haop.file_backup import deployed, emptied, jobs, mounts
 from haop.file_backup.jobs import FileRepository
@@ -41,7 +42,6 @@ from haop.file_backup.status import StatusStore
 from haop.file_backup.survey import Survey, Surveyed
 from haop.guard import config as guard
 from haop.model.application_report import Image
-from haop.project.names import ID_KEY
 
 DAY = 24 * 3600
 SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # the keys of `Status.problems`

@@ -11,13 +11,13 @@ from pathlib import Path
 
 from haop.clients.docker import engine, file_workers
 from haop.clients.docker.containers import Containers
+from haop.core.state.record import converted
+from haop.core.state.records.configuration import DEFAULT_SOCKET
 from haop.errors import HaopError
 from haop.file_backup import schedule
 from haop.file_backup.jobs import OWN_FILES
 from haop.file_backup.task import Task
 from haop.guard import config as guard
-from haop.state.core.configuration import DEFAULT_SOCKET
-from haop.state.record import converted
 from haop.system import package
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated

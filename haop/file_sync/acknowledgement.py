@@ -2,13 +2,13 @@
 
 import time
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project
+from haop.core.project.audit import record
+from haop.core.state.records import pairing
 from haop.file_sync import containers, sync_status
 from haop.file_sync.findings import printable
 from haop.file_sync.synced_mounts import KEPT_DAYS
-from haop.project import Project
-from haop.project.audit import record
-from haop.state.core import pairing
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
 

@@ -6,10 +6,10 @@ from pathlib import PurePosixPath
 from haop.application.data_directory import patterns_in
 from haop.application.mount_names import excluded_in, is_excluded
 from haop.backup.config import archives
+from haop.core.project import Project
 from haop.file_sync.protocol import ContainerMount
 from haop.file_sync.records import SyncedMounts
 from haop.peer.settings import link_of
-from haop.project import Project
 
 
 def for_project(project: Project, synced: SyncedMounts) -> tuple[ContainerMount, ...]:

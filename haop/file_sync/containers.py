@@ -12,7 +12,10 @@ from dataclasses import asdict, replace
 from haop.application.adoption_record import AdoptionRecord
 from haop.clients.docker import file_workers, volumes
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, IDENTITY, Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import LINK_FOLDER, Stage
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, sync_status, synced_mounts
 from haop.file_sync.protocol import LAST_SYNC_PREFIX, STORE, TASK, SyncTask
@@ -21,9 +24,6 @@ from haop.guard.config import image, time_scale
 from haop.model.application_report import FileSyncStatus, Obstacle
 from haop.model.config.sidecar import LINK
 from haop.peer.settings import RECORDS, link_of
-from haop.project import Project
-from haop.state.core import pairing
-from haop.state.core.pairing import LINK_FOLDER, Stage
 from haop.system import package
 from haop.system.progress import Progress, Work
 from haop.system.waiting import wait_until

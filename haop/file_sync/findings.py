@@ -6,12 +6,12 @@ A note has its advice in the message: with a hint it would change the exit code 
 from collections.abc import Iterator, Sequence
 from shlex import quote
 
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.file_sync.synced_mounts import KEPT_DAYS
 from haop.model.application_report import FilesReport, FileSyncStatus, Obstacle
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
-from haop.state.core.pairing import Pairing, Stage
 
 OLD_SECONDS = 120  # four syncs
 _LONG_SYNC_SECONDS = 600  # the same limit while a sync advances, as after a large upload

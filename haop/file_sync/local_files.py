@@ -6,10 +6,10 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.core.project import CONFIG
 from haop.errors import HaopError
 from haop.file_sync import compose_files, rsync
 from haop.file_sync.protocol import ContainerMount
-from haop.project import CONFIG
 
 
 class LocalFiles:

@@ -12,6 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from haop.core.state.record import converted
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError
 from haop.file_sync import sync_status, tunnel
 from haop.file_sync.differences import Differences
@@ -24,9 +27,6 @@ from haop.model.application_report import HeldDeletion, Obstacle
 from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.settings import RECORDS
-from haop.state.core import pairing
-from haop.state.core.pairing import Stage
-from haop.state.record import converted
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 

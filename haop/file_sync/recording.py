@@ -8,11 +8,11 @@ from haop.application import mount_limits
 from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits
 from haop.application.relocation import moved_path
+from haop.core.project import Project
 from haop.errors import Refused
 from haop.file_sync import survey
 from haop.file_sync.records import SYNCED_MOUNTS, SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
-from haop.project import Project
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 

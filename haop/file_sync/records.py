@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from haop.core.state.record import Deleted, Entry, Kind, Record
 from haop.model.application_report import FileSyncStatus
-from haop.state.record import Deleted, Entry, Kind, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,9 @@ from importlib.resources import files
 
 from haop.clients.docker import file_workers, temporary
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import PAIRING, Stage
 from haop.errors import HaopError, Refused
 from haop.file_sync import container_mounts, containers, sync_status, synced_mounts
 from haop.file_sync.protocol import (
@@ -31,8 +33,6 @@ from haop.file_sync.records import SYNC_SOCKET
 from haop.guard.config import image
 from haop.model.config.sidecar import LINK
 from haop.peer import channel
-from haop.state.core import pairing
-from haop.state.core.pairing import PAIRING, Stage
 from haop.system.tolerance import tolerated
 
 _PAUSE_SECONDS = 3.0

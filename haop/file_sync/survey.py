@@ -17,11 +17,11 @@ from haop.application.mount_limits import MountLimits
 from haop.backup.config import archives
 from haop.clients.docker import helpers
 from haop.clients.docker.containers import Containers
+from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed
 from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
 from haop.peer.settings import TABLE, link_of
-from haop.project import CONFIG, Project
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

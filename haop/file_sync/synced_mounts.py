@@ -1,8 +1,8 @@
 """The folders and volumes that are synced. Only `haop follow` chooses them, on both machines."""
 
+from haop.core.project import Project
 from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts
 from haop.peer.settings import link_of
-from haop.project import Project
 
 KEPT_DAYS = 7  # for which the follower keeps a replaced or deleted file
 

@@ -8,13 +8,13 @@ from itertools import repeat
 from pathlib import Path
 from threading import Thread
 
+from haop.core.state.record import converted
 from haop.errors import ConnectionFailed
 from haop.file_sync.protocol import HEARTBEAT_SECONDS, SILENT_SECONDS, SourceDaemon
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.relay import CHUNK, relay
-from haop.state.record import converted
 from haop.system.waiting import repeat_in_background
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from haop.adoption import findings, passwords, renamed
 from haop.application import relocation
 from haop.application.adoption_record import AdoptionRecord
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.model.finding import Finding
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress

@@ -1,13 +1,13 @@
 """The guard announces planned work to the link and to the notifier, which cannot see the locks of commands."""
 
+from haop.core.project import Project, guard_hold, planned_work
+from haop.core.project.audit import record
+from haop.core.project.planned_work import NODES_STOPPED, PROMOTE, STACK_STOPPED
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing, Stage
+from haop.core.state.records.runtimes import METRICS_FOLDER
 from haop.guard import application_stack
 from haop.monitoring import expected, planned_stop
-from haop.project import Project, guard_hold, planned_work
-from haop.project.audit import record
-from haop.project.planned_work import NODES_STOPPED, PROMOTE, STACK_STOPPED
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Stage
-from haop.state.core.runtimes import METRICS_FOLDER
 
 _RESTART_THE_GUARD = {"follow", PROMOTE, "restart", "up"}
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar
 
+from haop.core.project import CONFIG, ENV
+from haop.core.state.records.pairing import LINK_FOLDER
 from haop.file_sync import sync_status
 from haop.guard.config import image
 from haop.model.authentication import admin_credentials
@@ -13,8 +15,6 @@ from haop.model.config.sidecar import SidecarContext
 from haop.model.service import Service
 from haop.model.settings import FOLLOWER
 from haop.peer.settings import PORT, RECORDS, LinkSettings
-from haop.project import CONFIG, ENV
-from haop.state.core.pairing import LINK_FOLDER
 from haop.system import package
 
 SETTINGS = "link.json"  # among its secrets

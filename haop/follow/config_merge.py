@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeAlias
 
+from haop.core.project import CONFIG, ENV, Edit, Project, env_file, toml_text
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import BASE_FILES, PEER_FILES
 from haop.follow import peer_files
 from haop.peer.settings import TABLE
-from haop.project import CONFIG, ENV, Edit, Project, env_file, toml_text
-from haop.state.core import pairing
-from haop.state.core.pairing import BASE_FILES, PEER_FILES
 
 _Key: TypeAlias = tuple[str, str]  # a table and a key; the key "" stands for the table itself
 

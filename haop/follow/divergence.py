@@ -3,16 +3,16 @@
 from dataclasses import replace
 
 from haop.clients.postgres import control
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, losses
+from haop.core.runtimes.jobs import values
+from haop.core.state.records import pairing
+from haop.core.state.records.failover import Loss
+from haop.core.state.records.operations import SALVAGE
+from haop.core.state.records.pairing import Divergence, Pairing, Position, Stage
 from haop.follow import jobs
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.project import Project, losses
-from haop.runtimes.jobs import values
-from haop.state.core import pairing
-from haop.state.core.failover import Loss
-from haop.state.core.operations import SALVAGE
-from haop.state.core.pairing import Divergence, Pairing, Position, Stage
 
 
 def peer_primary(project: Project) -> Position | None:

@@ -5,7 +5,10 @@ from dataclasses import dataclass, replace
 
 from haop.clients.docker import helpers
 from haop.clients.postgres import replication
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project.audit import audited
+from haop.core.runtimes.jobs import StepFailed, values
+from haop.core.state.records import pairing
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.follow import jobs
 from haop.follow.application import readiness
@@ -14,9 +17,6 @@ from haop.model.hint import only_up
 from haop.model.lsn import Lsn
 from haop.model.service import DiskFacts
 from haop.model.text import size
-from haop.project.audit import audited
-from haop.runtimes.jobs import StepFailed, values
-from haop.state.core import pairing
 from haop.system.progress import Progress
 
 # Without these the clone could not replay its WAL, or read its tables.

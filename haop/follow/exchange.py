@@ -12,6 +12,19 @@ from pathlib import Path
 from typing import Any
 
 from haop.clients.postgres.connection import Login
+from haop.core.project import planned_work
+from haop.core.state.record import converted
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import (
+    BASE_FILES,
+    BOOT_SECONDS,
+    CONTACT,
+    PEER_FILES,
+    Contact,
+    Pairing,
+    Report,
+    Stage,
+)
 from haop.errors import HaopError, Refused
 from haop.file_sync import sync_status
 from haop.follow import peer_files, roles, running_promotion
@@ -24,10 +37,6 @@ from haop.model.service import Endpoint
 from haop.model.settings import superuser_settings
 from haop.model.versions import POSTGRES_VERSIONS
 from haop.peer import channel
-from haop.project import planned_work
-from haop.state.core import pairing
-from haop.state.core.pairing import BASE_FILES, BOOT_SECONDS, CONTACT, PEER_FILES, Contact, Pairing, Report, Stage
-from haop.state.record import converted
 
 _LOG = logging.getLogger("haop.follow")
 INTERVAL_SECONDS = 2.0

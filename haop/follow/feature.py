@@ -8,9 +8,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from haop.application.records import STOPPED_APPLICATION
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
-from haop.engines.base import EventCallback
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.engines.base import EventCallback
+from haop.core.project import CONFIG, Project, locks
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import PAIRING, Pairing, Stage
+from haop.core.state.records.replacement import Replacement, Task
 from haop.errors import HaopError, Refused
 from haop.follow.prerequisites import require_guard_service
 from haop.follow.records import FOLLOWER_HOLD
@@ -21,10 +25,6 @@ from haop.model.service import State
 from haop.model.settings import FOLLOWER
 from haop.model.status import ClusterStatus
 from haop.peer.settings import link_of
-from haop.project import CONFIG, Project, locks
-from haop.state.core import pairing
-from haop.state.core.pairing import PAIRING, Pairing, Stage
-from haop.state.core.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

@@ -9,6 +9,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from haop.clients.postgres.observe import parse_timeline_history
+from haop.core.project.planned_work import NODES_STOPPED, STACK_STOPPED
+from haop.core.state.records.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 from haop.file_sync import findings as file_sync_findings
 from haop.model.application_report import FileSyncStatus
 from haop.model.finding import Finding, Severity, not_examined
@@ -18,8 +20,6 @@ from haop.model.lsn import Lsn
 from haop.model.server import format_version
 from haop.model.status import history_includes
 from haop.model.text import elapsed_seconds, size
-from haop.project.planned_work import NODES_STOPPED, STACK_STOPPED
-from haop.state.core.pairing import SILENT_SECONDS, Contact, Pairing, Position, Report, Stage
 
 ACCEPT_LOSS = "haop promote --accept-loss"
 _REPORTS_SECONDS = 6  # the two positions are seconds apart, and a switch of the WAL segment adds 16 MB

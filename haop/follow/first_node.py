@@ -5,12 +5,12 @@ from contextlib import ExitStack
 
 from haop.clients.postgres import settings
 from haop.clients.postgres.connection import BoundedConnection, connected
-from haop.cluster import Cluster
-from haop.engines import primary_setup
+from haop.core.cluster import Cluster
+from haop.core.engines import primary_setup
+from haop.core.operations.apply import apply
 from haop.errors import ConnectionFailed
 from haop.follow import adoption_steps, follower, passwords
 from haop.model.status import FULL, Unreachable
-from haop.operations.apply import apply
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
 

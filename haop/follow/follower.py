@@ -8,10 +8,16 @@ from dataclasses import replace
 from haop.application import database_service
 from haop.backup.config import archives
 from haop.clients.docker import helpers
-from haop.cluster import Cluster
-from haop.cluster.feature import features
-from haop.engines import primary_setup
-from haop.engines.base import Following
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import features
+from haop.core.engines import primary_setup
+from haop.core.engines.base import Following
+from haop.core.operations import placement, render, sizing, status
+from haop.core.operations.apply import apply
+from haop.core.project import Project, data_version
+from haop.core.project.audit import audited
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Contact
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.file_sync.findings import is_outdated
 from haop.follow import adoption_steps, config_merge, findings
@@ -19,12 +25,6 @@ from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.spec import node_image
 from haop.model.service import State
 from haop.model.text import size
-from haop.operations import placement, render, sizing, status
-from haop.operations.apply import apply
-from haop.project import Project, data_version
-from haop.project.audit import audited
-from haop.state.core import pairing
-from haop.state.core.pairing import Contact
 from haop.system.progress import Progress, Work
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until

@@ -5,7 +5,8 @@ from contextlib import contextmanager, suppress
 from itertools import repeat
 from typing import Any
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.state.records import pairing
 from haop.errors import ConnectionFailed, HaopError
 from haop.file_sync import containers, synced_mounts
 from haop.file_sync.findings import promotion_warnings
@@ -16,7 +17,6 @@ from haop.follow.promotion_plan import CHECK_SECONDS, PromotionKind, PromotionPl
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.state.core import pairing
 from haop.system.dialogue import Operator
 from haop.system.waiting import repeat_in_background, wait_until
 

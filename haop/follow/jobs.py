@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import rendering
+from haop.core.runtimes.jobs import RunningJob
 from haop.model.service import Endpoint, Job
 from haop.model.settings import FOLLOWER
-from haop.project import rendering
-from haop.runtimes.jobs import RunningJob
 
 
 @contextmanager

@@ -4,15 +4,15 @@ import logging
 from collections.abc import Sequence
 from functools import partial
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import up
+from haop.core.operations.apply import apply
+from haop.core.project import CONFIG, Edit, toml_text
 from haop.errors import HaopError, Refused
 from haop.follow import config_merge, follower
 from haop.follow.config_merge import PendingChanges
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
-from haop.operations import up
-from haop.operations.apply import apply
-from haop.project import CONFIG, Edit, toml_text
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

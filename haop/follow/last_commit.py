@@ -2,10 +2,10 @@
 
 from datetime import UTC, datetime
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.jobs import values
+from haop.core.state.records import pairing
 from haop.follow import jobs
-from haop.runtimes.jobs import values
-from haop.state.core import pairing
 from haop.system.tolerance import tolerated
 
 

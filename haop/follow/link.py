@@ -16,6 +16,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.file_sync import protocol
 from haop.file_sync.records import SYNC_SOCKET
@@ -29,8 +31,6 @@ from haop.model.service import Endpoint
 from haop.peer import channel
 from haop.peer.relay import CHUNK, relay
 from haop.peer.settings import PORT, RECORDS
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Stage
 from haop.system.tolerance import tolerated
 
 _LOG = logging.getLogger("haop.follow")

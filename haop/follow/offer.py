@@ -13,7 +13,14 @@ from haop import __version__
 from haop.application.images import first_local_image as find_image
 from haop.clients.docker import engine, images
 from haop.clients.postgres import replication
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import up
+from haop.core.project import CONFIG, ENV, Edit, applied, toml_text, unfinished
+from haop.core.project.audit import audited
+from haop.core.runtimes.local.processes import port_holder
+from haop.core.state.records import pairing
+from haop.core.state.records.configuration import ADOPTION, ORIGINAL_COMPOSE_FILE
+from haop.core.state.records.pairing import CONTACT, LINK_FOLDER, PEER_FILES, Pairing, Stage
 from haop.errors import NoPrimary, Refused
 from haop.file_sync import recording, sizes, survey
 from haop.file_sync.records import SYNCED_MOUNTS
@@ -26,15 +33,8 @@ from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
-from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
-from haop.project import CONFIG, ENV, Edit, applied, toml_text, unfinished
-from haop.project.audit import audited
-from haop.runtimes.local.processes import port_holder
-from haop.state.core import pairing
-from haop.state.core.configuration import ADOPTION, ORIGINAL_COMPOSE_FILE
-from haop.state.core.pairing import CONTACT, LINK_FOLDER, PEER_FILES, Pairing, Stage
 from haop.system.progress import Progress
 
 _FILES = (

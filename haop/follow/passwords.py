@@ -10,18 +10,18 @@ from functools import partial
 
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import BoundedConnection
-from haop.cluster import Cluster
-from haop.engines import primary_setup
+from haop.core.cluster import Cluster
+from haop.core.engines import primary_setup
+from haop.core.operations.apply import save_edits
+from haop.core.project import ENV, Edit, env_file, retired_passwords
+from haop.core.project.audit import record
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import PEER_FILES
 from haop.follow import adoption_steps, peer_files
 from haop.model.authentication import ADMIN, ADMIN_KEY, passfile_line
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.service import State
 from haop.model.settings import SUPERUSER
-from haop.operations.apply import save_edits
-from haop.project import ENV, Edit, env_file, retired_passwords
-from haop.project.audit import record
-from haop.state.core import pairing
-from haop.state.core.pairing import PEER_FILES
 
 _LOG = logging.getLogger(__name__)
 _PURPOSES = ("MONITOR", "REPLICATION", "REWIND")

@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from haop.core.project import ENV, env_file
+from haop.core.state.record import Record
 from haop.follow.records import EARLIER_PASSWORDS
-from haop.project import ENV, env_file
-from haop.state.record import Record
 
 _MOST_EARLIER = 5
 

@@ -1,6 +1,6 @@
 """What a cluster needs before it can be paired with a second machine."""
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.hint import Hint
 

@@ -8,6 +8,12 @@ from pathlib import Path
 
 from haop.application.records import STOPPED_APPLICATION, StoppedContainers
 from haop.backup.config import Archive
+from haop.core.operations import sizing
+from haop.core.operations.other_machine import has_files, parse_spec, with_free_ports
+from haop.core.project import CONFIG, ENV, STACK, applied, env_file, identity, records_of, toml_text
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing
 from haop.follow.application.copied_folder import CopiedFolder
 from haop.follow.offer import Offer
 from haop.follow.records import REPLACED_FILE
@@ -15,13 +21,7 @@ from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK
 from haop.model.config.sizing import settings_for_machine
 from haop.model.config.spec import node_image
 from haop.model.service import Endpoint
-from haop.operations import sizing
-from haop.operations.other_machine import has_files, parse_spec, with_free_ports
 from haop.peer.settings import TABLE
-from haop.project import CONFIG, ENV, STACK, applied, env_file, identity, records_of, toml_text
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing
-from haop.state.record import DOT_HAOP
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,7 +7,14 @@ and it is fenced when it is heard of again. Nothing takes writes before the high
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import outage, status, up
+from haop.core.operations.apply import apply
+from haop.core.project import Project, config_file, intent, load, losses
+from haop.core.project.audit import audited
+from haop.core.state.records import pairing, replacement
+from haop.core.state.records.failover import Loss
+from haop.core.state.records.pairing import Contact, Pairing, Stage
 from haop.errors import HaopError, Refused
 from haop.follow import findings, first_node, follower, last_changes, running_promotion
 from haop.follow.application import running_services
@@ -17,13 +24,6 @@ from haop.follow.serving import Serving
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import State
-from haop.operations import outage, status, up
-from haop.operations.apply import apply
-from haop.project import Project, config_file, intent, load, losses
-from haop.project.audit import audited
-from haop.state.core import pairing, replacement
-from haop.state.core.failover import Loss
-from haop.state.core.pairing import Contact, Pairing, Stage
 from haop.system.dialogue import Operator
 from haop.system.progress import NO_PROGRESS, Progress
 

@@ -9,7 +9,11 @@ from typing import Any
 from haop.application import stopping
 from haop.application.override_record import override_of
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.project import Project, data_version
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import ConnectionFailed, Refused
 from haop.file_sync import containers, sync_status, synced_mounts
 from haop.file_sync.findings import promotion_warnings
@@ -21,12 +25,8 @@ from haop.model.config.sidecar import LINK
 from haop.model.hint import Hint, only_up
 from haop.model.service import Endpoint, State
 from haop.model.status import Reachable
-from haop.operations import desired_configuration
 from haop.peer import channel
 from haop.peer.settings import link_of
-from haop.project import Project, data_version
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Stage
 
 CHECK_SECONDS = 20.0
 

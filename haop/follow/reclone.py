@@ -4,13 +4,13 @@ from functools import partial
 from itertools import repeat
 from pathlib import PurePosixPath
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import other_machine
+from haop.core.project import CONFIG, Edit, config_file, data_version, toml_text
 from haop.follow import divergence, follower, jobs, project_files
 from haop.follow.offer import Offer
 from haop.model.config.sidecar import LINK_ADDRESS
 from haop.model.settings import FOLLOWER
-from haop.operations import other_machine
-from haop.project import CONFIG, Edit, config_file, data_version, toml_text
 from haop.system.progress import Progress
 from haop.system.waiting import repeat_in_background
 

@@ -1,10 +1,10 @@
-"""What only the second machine's code stores; `haop.state.core.pairing` has the records that the core decides on."""
+"""What only the second machine's code stores; `haop.core.state.records.pairing` has the records that the core decides on."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from haop.core.state.record import Deleted, Entry, Kind, Location, Record
 from haop.model.application_report import ServicesReport
-from haop.state.record import Deleted, Entry, Kind, Location, Record
 
 
 @dataclass(frozen=True, slots=True)

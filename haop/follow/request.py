@@ -4,18 +4,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop import project
 from haop.application import stopping
-from haop.cluster import Cluster
+from haop.core import project
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.status import Assessment
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import HaopError, Refused
 from haop.file_sync import containers, sync_status, synced_mounts
 from haop.follow import divergence, follower, setup, supervision, unpairing
 from haop.follow.application.setup import renew_images
 from haop.model.hint import Hint
-from haop.operations import status
-from haop.operations.status import Assessment
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Stage
 from haop.system.dialogue import Operator
 
 

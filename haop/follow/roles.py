@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
-from haop.state.core.pairing import Pairing, Report, Stage
+from haop.core.state.records.pairing import Pairing, Report, Stage
 
 _MOST_SAMPLES = 1000
 

@@ -12,10 +12,10 @@ from psycopg.rows import dict_row
 
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import BoundedConnection, Login, open_connection, query
+from haop.core.state.records.pairing import Pairing, Position, Stage
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.model.settings import FOLLOWER
-from haop.state.core.pairing import Pairing, Position, Stage
 
 _DROP_OTHERS = (
     "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active AND plugin IS NULL"

@@ -6,7 +6,11 @@ from contextlib import contextmanager
 
 from haop.application import database_service, stopping
 from haop.application.override_record import override_of
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.operations.apply import apply
+from haop.core.project import ENV, Project
+from haop.core.state.records import pairing
 from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError, Refused
 from haop.file_sync import containers, synced_mounts
@@ -17,12 +21,8 @@ from haop.follow.records import CONSENT_TO_START, Consent
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.operations import desired_configuration
-from haop.operations.apply import apply
 from haop.pooler.config import poolers
 from haop.pooler.feature import FEATURE as POOLER
-from haop.project import ENV, Project
-from haop.state.core import pairing
 from haop.system.clock import scaled
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress

@@ -13,7 +13,18 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.backup.config import archives
 from haop.clients.docker import compose, engine, helpers
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster, adopted_volume
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.operations import desired_configuration, other_machine, placement, status
+from haop.core.operations.apply import apply
+from haop.core.project import CONFIG, ENV, Edit, identity, load, location, records_of, toml_text
+from haop.core.project.audit import audited
+from haop.core.runtimes.compose import applied_volume, bundle, preflight
+from haop.core.state import directory
+from haop.core.state.record import DOT_HAOP, converted
+from haop.core.state.records import pairing
+from haop.core.state.records.configuration import ADOPTION
+from haop.core.state.records.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
+from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import ConnectionFailed, DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
 from haop.file_sync import plan as file_sync_plan
@@ -33,19 +44,8 @@ from haop.model.hint import only_up
 from haop.model.server import Role
 from haop.model.service import Endpoint
 from haop.model.text import size
-from haop.operations import desired_configuration, other_machine, placement, status
-from haop.operations.apply import apply
 from haop.peer import channel
 from haop.peer.settings import PORT, TABLE, link_of
-from haop.project import CONFIG, ENV, Edit, identity, load, location, records_of, toml_text
-from haop.project.audit import audited
-from haop.runtimes.compose import applied_volume, bundle, preflight
-from haop.state import directory
-from haop.state.core import pairing
-from haop.state.core.configuration import ADOPTION
-from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
-from haop.state.core.runtimes import NODE_FOLDERS
-from haop.state.record import DOT_HAOP, converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

@@ -12,8 +12,12 @@ from typing import Any
 
 from haop.application import stopping
 from haop.clients.postgres import control
-from haop.cluster import Cluster
-from haop.engines import work
+from haop.core.cluster import Cluster
+from haop.core.engines import work
+from haop.core.project import guard_hold, locks, unfinished
+from haop.core.project.audit import audited, record
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Divergence, Pairing, Stage
 from haop.errors import HaopError, Refused
 from haop.follow import announcement, config_merge, divergence, passwords
 from haop.follow.application import reporting
@@ -26,10 +30,6 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import Reachable
 from haop.peer import channel
-from haop.project import guard_hold, locks, unfinished
-from haop.project.audit import audited, record
-from haop.state.core import pairing
-from haop.state.core.pairing import Divergence, Pairing, Stage
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.unreplicated.findings import for_switchover

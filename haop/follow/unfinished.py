@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
+from haop.core.project import Project, locks
+from haop.core.project.unfinished import Unfinished, in_progress, interrupted_finding
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Stage
 from haop.model.finding import Finding, Severity
 from haop.peer.settings import link_of
-from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, in_progress, interrupted_finding
-from haop.state.core import pairing
-from haop.state.core.pairing import Stage
 
 _ALLOWED_COMMANDS = frozenset({"follow", "promote"})
 

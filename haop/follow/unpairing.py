@@ -7,21 +7,21 @@ from functools import partial
 
 from haop.application.records import STOPPED_APPLICATION
 from haop.clients.postgres import replication
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import up
+from haop.core.project import CONFIG, Edit, Project, config_file, toml_text
+from haop.core.project.audit import audited
+from haop.core.state import declarations
+from haop.core.state.record import Deleted
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing, Report, Stage
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.file_sync import containers
 from haop.follow.exchange import INTERVAL_SECONDS
 from haop.model.config.sidecar import LINK
 from haop.model.settings import FOLLOWER
-from haop.operations import up
 from haop.peer import channel
 from haop.peer.settings import TABLE, link_of
-from haop.project import CONFIG, Edit, Project, config_file, toml_text
-from haop.project.audit import audited
-from haop.state import declarations
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Report, Stage
-from haop.state.record import Deleted
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

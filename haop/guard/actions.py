@@ -9,8 +9,10 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-from haop.cluster import Cluster
-from haop.engines.base import QUIET_SECONDS, GuardOperations
+from haop.core.cluster import Cluster
+from haop.core.engines.base import QUIET_SECONDS, GuardOperations
+from haop.core.project import guard_hold, intent, losses, planned_work
+from haop.core.state.records.failover import Loss
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.guard import process
 from haop.guard.decide import FailOver
@@ -19,8 +21,6 @@ from haop.guard.problems import Problems, describe_error, is_expected
 from haop.model.server import Role
 from haop.model.service import State
 from haop.model.text import elapsed
-from haop.project import guard_hold, intent, losses, planned_work
-from haop.state.core.failover import Loss
 from haop.system.clock import SYSTEM_CLOCK
 
 _LOG = logging.getLogger(__name__)

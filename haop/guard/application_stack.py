@@ -15,10 +15,14 @@ from pathlib import PurePosixPath
 
 from haop.backup.config import archives
 from haop.clients.postgres import control, replication
-from haop.cluster import Cluster, adopted_volume
-from haop.cluster.feature import features
+from haop.core.cluster import Cluster, adopted_volume
+from haop.core.cluster.feature import features
+from haop.core.engines.base import ignore_event
+from haop.core.operations import down
+from haop.core.project import Project, guard_hold, locks
+from haop.core.project.audit import audited
+from haop.core.state.records.failover import PAUSE_REPLACING, PAUSE_STOPPED
 from haop.endpoint.config import PrimaryEndpoint
-from haop.engines.base import ignore_event
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.guard.records import STOPPED_WITH_STACK
@@ -27,10 +31,6 @@ from haop.model.config.sidecar import LINK
 from haop.model.config.spec import node_image
 from haop.model.service import Request, Service, State
 from haop.model.status import NoAnswer, Unreachable
-from haop.operations import down
-from haop.project import Project, guard_hold, locks
-from haop.project.audit import audited
-from haop.state.core.failover import PAUSE_REPLACING, PAUSE_STOPPED
 from haop.system.alongside import alongside
 from haop.system.tolerance import tolerated
 from haop.system.waiting import repeat_in_background, wait_until

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, TypeAlias
 
+from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import cron, process, systemd
 from haop.guard.records import INSTALL_OFFERED
-from haop.project import CONFIG, Project
 from haop.system import privileges
 from haop.system.programs import run
 from haop.system.progress import Progress

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
+from haop.core.state import directory
 from haop.model.config.sections import GuardSpec
 from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.table import Table
 from haop.model.service import Service
-from haop.state import directory
 from haop.system.clock import TIME_SCALE
 from haop.system.files import built_image_tag, shipped
 

@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Event, guard_hold
 from haop.errors import Refused
 from haop.guard import boot, cron, process
 from haop.model.config import limits
 from haop.model.hint import only_up
 from haop.model.service import State
-from haop.project import Event, guard_hold
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,11 +10,11 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from haop.core.project import Project
+from haop.core.state import mirror
 from haop.errors import CommandFailed, Refused
 from haop.guard import private_file, process
 from haop.guard.records import BOOT_SCRIPT, CRON_FOLDER
-from haop.project import Project
-from haop.state import mirror
 from haop.system import pids
 from haop.system.programs import run
 

@@ -7,13 +7,13 @@ starts the endpoints, and the nodes of a cluster that takes the writes.
 import threading
 from collections.abc import Collection
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, guard_hold, locks
+from haop.core.project.audit import record
+from haop.core.state.records import pairing, replacement
+from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError
 from haop.guard.problems import Problems, describe_error
-from haop.project import Project, guard_hold, locks
-from haop.project.audit import record
-from haop.state.core import pairing, replacement
-from haop.state.core.pairing import Stage
 from haop.system.clock import scaled
 
 _RETRY_SECONDS = 10.0

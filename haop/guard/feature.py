@@ -4,17 +4,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.project import applied, guard_hold
+from haop.core.project.placement import PlacementFailed
+from haop.core.state.records.configuration import Placement
 from haop.errors import HaopError
 from haop.guard import application_stack, boot, cron, own_container, process, service
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed
-from haop.project import applied, guard_hold
-from haop.project.placement import PlacementFailed
-from haop.state.core.configuration import Placement
 from haop.system import pids
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress

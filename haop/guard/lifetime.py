@@ -7,11 +7,11 @@ from collections.abc import Callable
 from functools import partial
 
 from haop.agent import docker_socket
+from haop.core.project import CONFIG, Project, applied, guard_exit
+from haop.core.state import mirror
 from haop.guard import own_container, process
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
-from haop.project import CONFIG, Project, applied, guard_exit
-from haop.state import mirror
 
 _LOG = logging.getLogger(__name__)
 _CHECK_SECONDS, _GONE_SECONDS, _BEAT_SECONDS = 1.0, 5.0, 5.0

@@ -11,8 +11,9 @@ from dataclasses import replace
 from functools import partial
 
 from haop.backup.config import archive_with_files
-from haop.cluster import Cluster, trends
-from haop.cluster.feature import features
+from haop.core.cluster import Cluster, trends
+from haop.core.cluster.feature import features
+from haop.core.project import claims, guard_hold, intent, locks, records_of
 from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError, NoPrimary
 from haop.guard import application_stack, failed_services, own_container, process
@@ -43,7 +44,6 @@ from haop.logical.feature import sync_slots_until
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
-from haop.project import claims, guard_hold, intent, locks, records_of
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated

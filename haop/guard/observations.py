@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Self, TypeAlias
 
-from haop.engines.base import SETTLED_SECONDS
+from haop.core.engines.base import SETTLED_SECONDS
 from haop.model.lsn import Lsn
 from haop.model.server import Role
 from haop.model.service import Exit, State

@@ -2,10 +2,10 @@
 
 import time
 
-from haop.project import Project
-from haop.state.core import pairing
-from haop.state.core.pairing import BOOT_SECONDS, Stage
-from haop.state.record import Damaged
+from haop.core.project import Project
+from haop.core.state.record import Damaged
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import BOOT_SECONDS, Stage
 
 _FRESH_SECONDS = 3.0  # a contact that is older was written before a reboot
 

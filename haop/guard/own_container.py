@@ -4,9 +4,9 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, applied
 from haop.guard.records import VERSION_IN_EFFECT
-from haop.project import Project, applied
 from haop.system import state_file
 from haop.system.clock import current_moment
 

@@ -27,7 +27,7 @@ from haop.clients.postgres.connection import (
     statement_failure,
 )
 from haop.clients.postgres.observe import require_node
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from haop.guard.observations import Answer, ClientAccepted, Miss, Observation, SecondRouteFailed
 from haop.guard.problems import Problems, describe_error, run_supervised

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any
 
 import haop
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import CONFIG, ENV, Project, claims, guard_hold, locks
 from haop.errors import HaopError, Refused
 from haop.guard import own_container, service
 from haop.guard.config import STOP_SECONDS
 from haop.guard.records import GUARD_LOG, GUARD_STATUS, ROTATED_GUARD_LOG
 from haop.model.config import limits
-from haop.project import CONFIG, ENV, Project, claims, guard_hold, locks
 from haop.system import package, pids, state_file
 from haop.system.clock import current_moment
 from haop.system.priority import Priority

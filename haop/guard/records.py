@@ -1,8 +1,8 @@
-"""What only the guard stores; `haop.state.core.failover` has the records that it shares with commands."""
+"""What only the guard stores; `haop.core.state.records.failover` has the records that it shares with commands."""
 
 from typing import Any
 
-from haop.state.record import Deleted, Entry, Record
+from haop.core.state.record import Deleted, Entry, Record
 
 INSTALL_OFFERED = Record(
     "guard/offered", str, about="A marker that `haop up` has offered `haop guard install`.", deleted=Deleted.BY_USER

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import guard_hold
 from haop.errors import CommandFailed, HaopError
 from haop.guard import config
 from haop.guard.config import STOP_SECONDS, GuardService
 from haop.model.config.sections import NOTIFY_URLS, PROGRAM
-from haop.project import guard_hold
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -77,7 +77,7 @@ def stop(cluster: Cluster) -> None:
 def remove_unwanted(cluster: Cluster) -> None:
     """Remove the guard's and the notifier's containers, if `haop.toml` or the placement no longer has them."""
     from haop.clients.docker import orphans  # noqa: PLC0415 - see above
-    from haop.runtimes.compose.bundle import APPLY  # noqa: PLC0415 - see above
+    from haop.core.runtimes.compose.bundle import APPLY  # noqa: PLC0415 - see above
 
     for name in orphans.internal(cluster.runtime.containers(NAME)) - {APPLY, *cluster.project.spec.sidecars}:
         cluster.runtime.remove(name)

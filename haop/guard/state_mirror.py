@@ -2,9 +2,9 @@
 
 import threading
 
-from haop.project import Project
-from haop.runtimes.compose import state_volume
-from haop.state import mirror
+from haop.core.project import Project
+from haop.core.runtimes.compose import state_volume
+from haop.core.state import mirror
 
 _CHECK_SECONDS, _CHECKS_FOR_A_COPY = 1.0, 5
 

@@ -12,12 +12,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import PurePosixPath
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import claims, guard_hold
+from haop.core.state.records.failover import PAUSE_DOWN, PAUSE_STOPPED
 from haop.errors import HaopError
 from haop.guard.observations import View
 from haop.model.service import Request, State
-from haop.project import claims, guard_hold
-from haop.state.core.failover import PAUSE_DOWN, PAUSE_STOPPED
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
 

@@ -13,10 +13,10 @@ import sys
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
+from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import private_file, process
 from haop.guard.process import GuardProcess
-from haop.project import CONFIG, Project
 from haop.system import privileges, state_file
 from haop.system.files import sync_folder
 from haop.system.programs import run
@@ -42,7 +42,7 @@ def text(project: Project) -> str:
     process.require_guard(project)
     if not str(project.root).isprintable():
         raise Refused(f"the path {str(project.root)!r} contains a control character", hint="rename the folder")
-    from haop.project import rendering, template_values  # noqa: PLC0415 - takes 20 ms; only needed to write files
+    from haop.core.project import rendering, template_values  # noqa: PLC0415 - takes 20 ms; only needed to write files
 
     owner, variables = privileges.controlling_user(project.root), _variables(project)
     values: template_values.GuardUnit = {

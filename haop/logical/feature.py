@@ -7,18 +7,18 @@ from dataclasses import replace
 
 from haop.agent.slots import INTERVAL_SECONDS, Server, SlotSync, next_record, only_primary
 from haop.clients.postgres.connection import connected, query
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
-from haop.engines.base import EventCallback, Promotion, Switch
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.engines.base import EventCallback, Promotion, Switch
+from haop.core.project import Project, peek
+from haop.core.project.audit import record
+from haop.core.state.records import replacement
 from haop.errors import BadConfiguration, DeadlineExceeded, HaopError, Refused
 from haop.logical import findings
 from haop.logical.watcher import slot_sync_settings
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
-from haop.project import Project, peek
-from haop.project.audit import record
-from haop.state.core import replacement
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
@@ -93,7 +93,7 @@ class LogicalFeature(Feature):
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         spec = cluster.project.spec
         if (replaced := replacement.read(cluster.project)) and replaced.subscriptions:
-            from haop.operations import post_restore  # noqa: PLC0415 - it imports jinja2, which would slow down every command
+            from haop.core.operations import post_restore  # noqa: PLC0415 - it imports jinja2, which would slow down every command
 
             names = [name for name in post_restore.disabled_subscriptions(cluster) if name in replaced.subscriptions]
             yield from findings.disabled(names, replaced.by)

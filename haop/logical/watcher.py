@@ -6,11 +6,11 @@ from typing import Any
 
 from haop.agent.slots import Settings
 from haop.clients.postgres.connection import Login
+from haop.core.project import Secrets
 from haop.model import settings as session
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
-from haop.project import Secrets
 
 
 def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:

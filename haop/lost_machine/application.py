@@ -10,6 +10,10 @@ from haop.application import compose_project, override_file, relocation, start_c
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.clients.docker.containers import Containers
+from haop.core.operations.other_machine import parse_spec
+from haop.core.project import toml_text
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Refused
 from haop.lost_machine import compose_files
 from haop.lost_machine.compose_files import FoundService, LostService
@@ -18,12 +22,8 @@ from haop.model import named_folder
 from haop.model.config.container import TABLE
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
-from haop.operations.other_machine import parse_spec
-from haop.project import toml_text
 from haop.protect.definition import DEFINITION
 from haop.protect.records import ORIGIN, Definition, Origin
-from haop.state.core.configuration import ADOPTION
-from haop.state.record import DOT_HAOP
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

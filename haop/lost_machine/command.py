@@ -17,22 +17,22 @@ from haop.backup.recovery import Recovery
 from haop.backup.request import up_from_backup
 from haop.backup.service import OffsiteStore, started
 from haop.backup.store import recovery_file
-from haop.cluster import Cluster, command_lock
+from haop.core.cluster import Cluster, command_lock
+from haop.core.operations import init, up
+from haop.core.operations.apply import save_edits
+from haop.core.operations.status import Assessment
+from haop.core.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
+from haop.core.project.audit import record
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
 from haop.lost_machine import new_cluster, plan
 from haop.lost_machine.plan import Options, Plan
 from haop.lost_machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
-from haop.operations import init, up
-from haop.operations.apply import save_edits
-from haop.operations.status import Assessment
-from haop.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
-from haop.project.audit import record
 from haop.protect import swap
 from haop.protect.records import ORIGIN
 from haop.protect.runtime import ContainerRuntime
-from haop.state.core import replacement
-from haop.state.record import DOT_HAOP
 from haop.system import state_file
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.programs import defer_signals

@@ -1,9 +1,9 @@
 """The hook of `haop restore --from` in `haop up`, which may be the command that completes the restore."""
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.state.records import replacement
 from haop.lost_machine.records import STORE_RESTORE
-from haop.state.core import replacement
 from haop.system.progress import Progress
 
 

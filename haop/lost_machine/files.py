@@ -18,6 +18,9 @@ from haop.backup.service import as_of
 from haop.backup.store.client import StoreClient
 from haop.clients.docker import volumes
 from haop.clients.docker.containers import Containers
+from haop.core.operations import other_machine
+from haop.core.project import ENV, env_file
+from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.file_backup import choice, jobs, restore
 from haop.file_backup.choice import Choice
@@ -28,9 +31,6 @@ from haop.lost_machine.stored import StoredProject
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.model.text import one_line, size
-from haop.operations import other_machine
-from haop.project import ENV, env_file
-from haop.project.names import ID_KEY
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress

@@ -6,14 +6,14 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
+from haop.core.operations import sizing
+from haop.core.operations.other_machine import parse_spec, with_free_ports
+from haop.core.project import toml_text
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.config.sizing import settings_for_machine
 from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_size
-from haop.operations import sizing
-from haop.operations.other_machine import parse_spec, with_free_ports
 from haop.peer.settings import TABLE as FOLLOW
-from haop.project import toml_text
 
 _Change = tuple[str, object, str]  # the key, its new value, and the reason
 

@@ -6,14 +6,14 @@ from functools import partial
 from pathlib import Path
 
 from haop.backup.recovery import Recovery
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import init, sizing
+from haop.core.operations.apply import save_edits
+from haop.core.project import CONFIG, ENV, Edit, env_file, rendering, toml_text
 from haop.errors import BadConfiguration, Refused
 from haop.lost_machine.stored import StoredProject
 from haop.model.settings import SUPERUSER
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.operations import init, sizing
-from haop.operations.apply import save_edits
-from haop.project import CONFIG, ENV, Edit, env_file, rendering, toml_text
 
 
 def name(stored: StoredProject) -> str:

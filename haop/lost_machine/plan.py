@@ -12,6 +12,13 @@ from pathlib import Path
 from haop.backup import folder as repository_folder
 from haop.backup.config import Archive, archive_with_files
 from haop.backup.repository import local_time
+from haop.core.operations import init, other_machine
+from haop.core.operations.other_machine import parse_spec
+from haop.core.project import CONFIG, ENV, STACK, Edit, env_file, identity, loading, location, toml_text
+from haop.core.project.names import ID_KEY
+from haop.core.runtimes.compose import applied_volume
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Refused
 from haop.lost_machine import application, machine, new_cluster
 from haop.lost_machine.application import Application
@@ -20,13 +27,6 @@ from haop.lost_machine.stored import StoredProject
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
-from haop.operations import init, other_machine
-from haop.operations.other_machine import parse_spec
-from haop.project import CONFIG, ENV, STACK, Edit, env_file, identity, loading, location, toml_text
-from haop.project.names import ID_KEY
-from haop.runtimes.compose import applied_volume
-from haop.state.core.configuration import ADOPTION
-from haop.state.record import DOT_HAOP
 
 END_REHEARSAL = "take the rehearsal's application down, run haop down --volumes, and delete what it has restored"
 

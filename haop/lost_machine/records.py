@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from haop.state.record import Deleted, Location, Record
+from haop.core.state.record import Deleted, Location, Record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

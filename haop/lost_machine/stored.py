@@ -11,11 +11,11 @@ from haop.backup.repository import Lineage
 from haop.backup.service import as_of
 from haop.backup.store.access import StoreAccess
 from haop.backup.store.client import StoreClient
+from haop.core.operations.other_machine import parse_spec
+from haop.core.project import CONFIG, ENV, applied
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
-from haop.operations.other_machine import parse_spec
-from haop.project import CONFIG, ENV, applied
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 

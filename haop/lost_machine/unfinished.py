@@ -3,11 +3,11 @@
 import shlex
 from collections.abc import Iterator
 
+from haop.core.project import Project, locks
+from haop.core.project.unfinished import Unfinished, interrupted_finding
+from haop.core.state.records import replacement
 from haop.lost_machine.records import STORE_RESTORE
 from haop.model.hint import Hint
-from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, interrupted_finding
-from haop.state.core import replacement
 
 
 def unfinished(project: Project) -> Iterator[Unfinished]:

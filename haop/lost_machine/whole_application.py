@@ -11,7 +11,9 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.backup.request import WRITABLE
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Degraded, HaopError
 from haop.file_backup.manifest import Manifest
 from haop.file_backup.mounts import Application, deployed_override
@@ -23,8 +25,6 @@ from haop.lost_machine.records import STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
 from haop.model.text import one_line
 from haop.protect.definition import DEFINITION
-from haop.state.core.configuration import ADOPTION
-from haop.state.record import DOT_HAOP
 from haop.system.dialogue import Operator, on_interrupt
 
 _TO_GET = "to get the backup's beside them: haop restore --path PATH, with your target"

@@ -1,6 +1,6 @@
 """What differs between the major versions of PostgreSQL, in one table. Code asks for a property, not for a number.
 
-To add a version, add a row. `tests/postgres/test_versions.py` compares each row with a real server.
+To add a version, add a row. `tests/core/postgres/test_versions.py` compares each row with a real server.
 """
 
 from dataclasses import dataclass, replace

@@ -5,7 +5,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Event, actor, audit
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.guard import process
 from haop.model.hint import Hint
@@ -14,7 +15,6 @@ from haop.monitoring import delivery, messages, stored
 from haop.monitoring.config import addresses_digest, service_name
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import DRILL_ACTION
-from haop.project import Event, actor, audit
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.waiting import wait_until
 

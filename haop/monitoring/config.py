@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import ClassVar, Self
 
+from haop.core.state.records.runtimes import METRICS_FOLDER
 from haop.guard.config import image, time_scale
 from haop.model.authentication import ADMIN_KEY, EXPORTER, admin_credentials, derived_password
 from haop.model.config import reading
@@ -15,7 +16,6 @@ from haop.model.config.sidecar import Sidecar, SidecarContext
 from haop.model.config.spec import NODES_AT_MOST, ClusterSpec
 from haop.model.config.table import Table
 from haop.model.service import Service, Volume
-from haop.state.core.runtimes import METRICS_FOLDER
 
 PORT = 9090
 # Offsets from Prometheus' port, on the loopback interface: haop's metrics, and the first postgres_exporter.

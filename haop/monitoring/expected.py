@@ -6,12 +6,12 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from haop.core.project import Project, guard_hold, planned_work
+from haop.core.project.planned_work import PROMOTE, STACK_STOPPED
+from haop.core.state.records import pairing, replacement
+from haop.core.state.records.pairing import Stage
 from haop.model import catalogue
 from haop.model.finding import Finding
-from haop.project import Project, guard_hold, planned_work
-from haop.project.planned_work import PROMOTE, STACK_STOPPED
-from haop.state.core import pairing, replacement
-from haop.state.core.pairing import Stage
 
 _OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
 _RESTARTS = {STACK_STOPPED, "up", "restart"}

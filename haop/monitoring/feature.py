@@ -8,8 +8,9 @@ from typing import Any
 
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import query
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.state.records.runtimes import METRICS_FOLDER
 from haop.errors import ConnectionFailed, DeadlineExceeded
 from haop.model.authentication import EXPORTER, derived_password
 from haop.model.config.sections import EXAMPLES, NOTIFY_URLS, PROGRAM
@@ -18,7 +19,6 @@ from haop.model.hint import Hint
 from haop.model.status import ClusterStatus
 from haop.monitoring import planned_stop, stored
 from haop.monitoring.config import INSTALL_APPRISE, Monitoring, Notify, service_name
-from haop.state.core.runtimes import METRICS_FOLDER
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

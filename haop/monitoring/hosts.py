@@ -22,7 +22,12 @@ from haop.clients.docker import examination
 from haop.clients.etcd import client
 from haop.clients.postgres import log
 from haop.clients.postgres.accounts import Accounts
-from haop.cluster import ENGINES, Cluster, trends
+from haop.core.cluster import ENGINES, Cluster, trends
+from haop.core.operations.status import Assessment
+from haop.core.project import Event, Project, Secrets, audit
+from haop.core.runtimes.compose import logs
+from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
+from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.errors import ConnectionFailed, HaopError, HostUnreachable
 from haop.features import sidecar_kinds
 from haop.model.authentication import ADMIN_KEY
@@ -40,11 +45,6 @@ from haop.monitoring.messages import HOST_DOWN_ACTION
 from haop.monitoring.notifier import start_supervised
 from haop.monitoring.snapshot import HostNews, Sampler, Snapshot
 from haop.monitoring.watcher import DISK, reports_prefix
-from haop.operations.status import Assessment
-from haop.project import Event, Project, Secrets, audit
-from haop.runtimes.compose import logs
-from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
-from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.clock import scaled
 from haop.system.waiting import in_background
 

@@ -9,12 +9,12 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
+from haop.core.project import Event
 from haop.model.finding import Finding, Severity
 from haop.monitoring import messages
 from haop.monitoring.alerts import COMMITS_LOST, HOST_SILENT, NO_PRIMARY, alert_of
 from haop.monitoring.messages import FAILOVER_ACTION, HOST_DOWN_ACTION, Message
 from haop.monitoring.observation import Observation
-from haop.project import Event
 from haop.system.clock import scaled
 
 _SETTLING_SECONDS = 180.0  # after a host fails or returns; a consequence that lasts longer is a problem of its own

@@ -5,6 +5,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
 
+from haop.core.project import Event
+from haop.core.project.planned_work import PROMOTE
+from haop.core.state.records.pairing import PROMOTED_ALONE
 from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
@@ -23,9 +26,6 @@ from haop.monitoring.alerts import (
     alert_of,
 )
 from haop.monitoring.observation import Observation
-from haop.project import Event
-from haop.project.planned_work import PROMOTE
-from haop.state.core.pairing import PROMOTED_ALONE
 
 TEST_ACTION = "notify test"
 FAILOVER_ACTION = "failover"  # by an operator, or by Patroni

@@ -18,13 +18,13 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from haop.core.state import mirror
 from haop.errors import HaopError
 from haop.monitoring.config import addresses_digest
 from haop.monitoring.delivery import Recipient
 from haop.monitoring.messages import Message
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
-from haop.state import mirror
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, scaled
 

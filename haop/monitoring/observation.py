@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 from typing import Self
 
+from haop.core.project import Event
 from haop.model.finding import Finding, Severity
-from haop.project import Event
 
 # Left out of the JSON while they are empty: the container of an earlier release refuses a key that it does not know.
 _OPTIONAL = {"application", "application_hosts", "unverified", "failover_loss", "reported_loss"}

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from datetime import datetime
 from functools import partial
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.guard import process
 from haop.model.config.sections import HEARTBEAT
 from haop.monitoring import delivery, delivery_process, program, server

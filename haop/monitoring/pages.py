@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.monitoring import metrics
 from haop.monitoring.observation import Observation
 from haop.monitoring.server import MUTE, OBSERVATION

@@ -1,6 +1,6 @@
 """What metrics and alerts store."""
 
-from haop.state.record import Deleted, Entry, Kind
+from haop.core.state.record import Deleted, Entry, Kind
 
 NOTIFIER_STATE = Entry(
     "guard/notifier.json",

@@ -19,8 +19,13 @@ from haop.backup.repository import Health
 from haop.clients.postgres import examine, observe, stats
 from haop.clients.postgres.connection import BoundedConnection, Unanswered, open_session, statement_failure
 from haop.clients.postgres.stats import ServerStats
-from haop.cluster import Cluster, certificate_expiry, hazards
-from haop.engines import blindness
+from haop.core.cluster import Cluster, certificate_expiry, hazards
+from haop.core.engines import blindness
+from haop.core.operations import status
+from haop.core.operations.status import Assessment
+from haop.core.project import Event, guard_hold
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Contact, Stage
 from haop.errors import HaopError
 from haop.model.catalogue import inhibition
 from haop.model.config.spec import ClusterSpec
@@ -34,12 +39,7 @@ from haop.model.text import one_line
 from haop.monitoring import expected, messages, tracker
 from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.observation import Observation
-from haop.operations import status
-from haop.operations.status import Assessment
 from haop.pooler import feature as pooler
-from haop.project import Event, guard_hold
-from haop.state.core import pairing
-from haop.state.core.pairing import Contact, Stage
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS, _LOGIN_SECONDS = 2.0, 15.0

@@ -4,7 +4,7 @@ import json
 from contextlib import suppress
 from typing import Any
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.config.sections import NOTIFY_URLS
 from haop.model.service import Service, State

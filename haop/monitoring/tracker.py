@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Any, TypeAlias
 
+from haop.core.project import Event
 from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
@@ -25,7 +26,6 @@ from haop.monitoring.alerts import (
 )
 from haop.monitoring.messages import Message
 from haop.monitoring.observation import Observation
-from haop.project import Event
 from haop.system.clock import scaled
 
 DRILL_ACTION = "alert drill"  # begun, with the names of its alerts as detail; done

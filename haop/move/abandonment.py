@@ -2,15 +2,15 @@
 
 from contextlib import nullcontext
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status, up
+from haop.core.project import intent, moved
+from haop.core.state.records import replacement
+from haop.core.state.records.move import Departure
 from haop.errors import Refused
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.move import checks, services
-from haop.operations import status, up
-from haop.project import intent, moved
-from haop.state.core import replacement
-from haop.state.core.move import Departure
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

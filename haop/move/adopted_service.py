@@ -11,12 +11,12 @@ from haop.application import (
     trial_container,
 )
 from haop.application.records import HOSTS_OVERRIDE
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project
 from haop.endpoint import rehearsal, running
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint
-from haop.project import Project
 from haop.system.progress import Progress
 
 

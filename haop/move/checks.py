@@ -3,15 +3,15 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from haop.cluster import Cluster
-from haop.engines.base import Replaceable
+from haop.core.cluster import Cluster
+from haop.core.engines.base import Replaceable
+from haop.core.project import moved
 from haop.errors import NoPrimary, Refused
 from haop.model.config.hosts import VOTER
 from haop.model.config.spec import slot_of
 from haop.model.service import Endpoint
 from haop.move import adopted_service, image
 from haop.move.stage import Stage, stage_of
-from haop.project import moved
 
 
 def require_possible(old: Cluster, new: Cluster) -> None:

@@ -9,6 +9,10 @@ from typing import Any
 from haop.application import gitignore
 from haop.backup.config import Archive, Offsite
 from haop.clients.postgres.accounts import Accounts
+from haop.core.operations import sizing
+from haop.core.operations.init import InitOptions, check_config, specification
+from haop.core.project import CONFIG, ENV, Project, config_file, env_file, rendering, toml_text
+from haop.core.runtimes.hosts.ssh import is_this_machine
 from haop.errors import Refused
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config import reading
@@ -16,11 +20,7 @@ from haop.model.config.drills import Objectives
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PORT, ProxySpec
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.spec import ClusterSpec
-from haop.operations import sizing
-from haop.operations.init import InitOptions, check_config, specification
 from haop.pooler.config import Pooler
-from haop.project import CONFIG, ENV, Project, config_file, env_file, rendering, toml_text
-from haop.runtimes.hosts.ssh import is_this_machine
 
 _STAYS = "it keeps running in the old project, and uses the new cluster"
 _OF_THE_MACHINE = "only the nodes of one machine can have it"

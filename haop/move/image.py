@@ -3,11 +3,11 @@
 from contextlib import suppress
 
 from haop.clients.docker import engine, registry
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.compose import preflight
 from haop.errors import HostUnreachable, Refused
 from haop.model.config.hosts import VOTER
 from haop.model.config.spec import node_image
-from haop.runtimes.compose import preflight
 from haop.system.progress import Progress
 
 # As in hosts/initdb.sh.j2: the last line would include the file that includes this one.

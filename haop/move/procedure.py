@@ -10,10 +10,19 @@ from contextlib import ExitStack, contextmanager
 from haop.application import database_service
 from haop.clients.postgres import examine
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
-from haop.cluster.feature import stop_features
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import stop_features
+from haop.core.engines import work
+from haop.core.operations import outage, render, status, up
+from haop.core.operations.apply import apply
+from haop.core.project import CONFIG, guard_hold, intent, moved
+from haop.core.project.audit import audited
+from haop.core.runtimes.hosts import ssh
+from haop.core.runtimes.hosts.runtime import HostsRuntime
+from haop.core.state.records import replacement
+from haop.core.state.records.failover import PAUSE_REPLACING
+from haop.core.state.records.move import Arrival, Departure
 from haop.endpoint import network
-from haop.engines import work
 from haop.errors import HaopError, Refused
 from haop.file_backup import setup as file_backup
 from haop.model.lsn import Lsn
@@ -21,15 +30,6 @@ from haop.model.service import Endpoint
 from haop.move import adopted_service, checks, image, services
 from haop.move.checks import primary_of, require_destination, require_target
 from haop.move.stage import Stage, stage_of
-from haop.operations import outage, render, status, up
-from haop.operations.apply import apply
-from haop.project import CONFIG, guard_hold, intent, moved
-from haop.project.audit import audited
-from haop.runtimes.hosts import ssh
-from haop.runtimes.hosts.runtime import HostsRuntime
-from haop.state.core import replacement
-from haop.state.core.failover import PAUSE_REPLACING
-from haop.state.core.move import Arrival, Departure
 from haop.system.progress import Progress
 
 

@@ -7,16 +7,16 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from haop import project
-from haop.cluster import Cluster, command_lock
+from haop.core import project
+from haop.core.cluster import Cluster, command_lock
+from haop.core.operations.init import InitOptions
+from haop.core.operations.status import Assessment
+from haop.core.project import moved
 from haop.errors import Refused
 from haop.model.hint import only_up
 from haop.move import abandonment, checks, plan, procedure, services, successor
 from haop.move.plan import MovePlan
 from haop.move.stage import Stage, stage_of
-from haop.operations.init import InitOptions
-from haop.operations.status import Assessment
-from haop.project import moved
 from haop.system.dialogue import Operator, on_interrupt
 
 

@@ -6,7 +6,10 @@ from contextlib import nullcontext
 from haop.backup import post_restore
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.clients.docker import compose, helpers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, moved
+from haop.core.runtimes.hosts import ssh
+from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.endpoint import network
 from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.file_backup.records import SELECTION
@@ -17,9 +20,6 @@ from haop.model.config.spec import ClusterSpec, node_image, platform_of
 from haop.model.service import Kind, Service, State
 from haop.monitoring.config import notifiers, service_name
 from haop.pooler.config import poolers
-from haop.project import Project, moved
-from haop.runtimes.hosts import ssh
-from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

@@ -2,7 +2,7 @@
 
 from enum import Enum, auto
 
-from haop.project import Project, intent, moved
+from haop.core.project import Project, intent, moved
 
 
 class Stage(Enum):

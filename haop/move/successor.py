@@ -11,15 +11,15 @@ from pathlib import Path
 
 from haop.backup.config import Archive
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import declared
+from haop.core.operations.init import InitOptions, hosts_spec, require_room, write_project
+from haop.core.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, toml_text
+from haop.core.state.records import pairing
 from haop.errors import Refused
 from haop.model.config.endpoint import TABLE as ENDPOINT
 from haop.move import adopted_service, configuration, image, services
 from haop.move.checks import primary_of, require_destination
-from haop.operations import declared
-from haop.operations.init import InitOptions, hosts_spec, require_room, write_project
-from haop.project import CONFIG, Edit, Project, applied, config_file, load_folder, loading, moved, toml_text
-from haop.state.core import pairing
 from haop.system import state_file
 from haop.system.progress import Progress
 

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from haop.core.state import mirror
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import LINK_CERTIFICATE, LINK_FOLDER, LINK_KEY
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.service import Endpoint
-from haop.state import mirror
-from haop.state.core import pairing
-from haop.state.core.pairing import LINK_CERTIFICATE, LINK_FOLDER, LINK_KEY
 from haop.system import state_file
 
 CONNECT_SECONDS = 5.0
@@ -21,7 +21,7 @@ LONGEST_LINE = 2**24
 
 def own_certificate(records: Path) -> str:
     """Return this machine's certificate; it is created if it is missing."""
-    from haop.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
+    from haop.core.project import certificates  # noqa: PLC0415 - takes 30 ms, and memory of the link
 
     state_file.make_folder(folder := LINK_FOLDER.path(records), mode=0o700)
     certificate = certificates.ensure_self_signed(folder, LINK_CERTIFICATE.path(records).stem)

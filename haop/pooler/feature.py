@@ -10,10 +10,11 @@ from dataclasses import dataclass, replace
 
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import Login, Unanswered, connected, query
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
-from haop.cluster.routes import Route
-from haop.engines.base import EventCallback
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.cluster.routes import Route
+from haop.core.engines.base import EventCallback
+from haop.core.runtimes.base import Runtime
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.authentication import POOLER, derived_password
 from haop.model.finding import Finding, Severity
@@ -22,7 +23,6 @@ from haop.model.service import Endpoint, Service, State
 from haop.model.status import ClusterStatus
 from haop.model.text import one_line
 from haop.pooler.config import READS, Pooler, poolers
-from haop.runtimes.base import Runtime
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until

@@ -11,12 +11,12 @@ from haop.backup.config import Archive
 from haop.clients.docker import listing, swarm
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.engine import translate_errors
+from haop.core.project import Project
 from haop.errors import HaopError, Refused
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE
 from haop.model.service import Endpoint
 from haop.model.settings import libpq_options, superuser_settings
-from haop.project import Project
 from haop.protect.records import ORIGIN
 
 _LABEL = "com.docker.compose"

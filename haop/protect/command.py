@@ -18,17 +18,18 @@ from haop.backup.service import BackupService, concise_errors
 from haop.backup.store import changes, recovery_file
 from haop.clients.postgres.connection import query
 from haop.clients.postgres.roles import READER
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import down, init, status, up
+from haop.core.operations.apply import apply
+from haop.core.operations.init import Protection
+from haop.core.project import CONFIG, ENV, STACK, Edit, Secrets, load, locks, migration, rendering, toml_text
+from haop.core.project.audit import audited, record
+from haop.core.state.record import DOT_HAOP
 from haop.errors import HaopError, Refused
 from haop.model.config.container import IMAGE_PREFIX, NODE, TABLE
 from haop.model.hint import only_up
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
-from haop.operations import down, init, status, up
-from haop.operations.apply import apply
-from haop.operations.init import Protection
-from haop.project import CONFIG, ENV, STACK, Edit, Secrets, load, locks, migration, rendering, toml_text
-from haop.project.audit import audited, record
 from haop.protect import setup
 from haop.protect.client import ContainerClient
 from haop.protect.conversion import SUPERUSER_KEY, chosen_passwords
@@ -36,7 +37,6 @@ from haop.protect.plan import Plan, selector
 from haop.protect.records import Verdict
 from haop.protect.runtime import ContainerRuntime
 from haop.protect.server import is_running
-from haop.state.record import DOT_HAOP
 from haop.system.programs import defer_signals
 from haop.system.progress import NO_PROGRESS, Progress
 from haop.system.tolerance import tolerated

@@ -4,12 +4,12 @@ import re
 from collections.abc import Collection, Mapping
 
 from haop.application.adoption_record import AdoptionRecord
+from haop.core.operations.init import check_config
+from haop.core.project import CONFIG, ENV, Project, env_file, rendering, toml_text
+from haop.core.project.names import ID_KEY
 from haop.model.authentication import ADMIN_KEY
 from haop.model.config.container import OF_CLUSTERS, TABLE
 from haop.model.config.spec import ClusterSpec
-from haop.operations.init import check_config
-from haop.project import CONFIG, ENV, Project, env_file, rendering, toml_text
-from haop.project.names import ID_KEY
 
 # In `.env`: the superuser that an adoption has created. A restore of the cluster's time brings that role back.
 SUPERUSER_KEY = "CLUSTER_SUPERUSER"

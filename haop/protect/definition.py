@@ -6,10 +6,10 @@ from dataclasses import asdict
 from pathlib import PurePosixPath
 
 from haop.application.data_directory import DataDirectory
+from haop.core.state.records.configuration import PROTECTED_CONTAINER
 from haop.protect import client
 from haop.protect.records import Definition
 from haop.protect.runtime import ContainerRuntime
-from haop.state.core.configuration import PROTECTED_CONTAINER
 
 DEFINITION = PROTECTED_CONTAINER.typed(Definition)
 _VARIABLES = ("POSTGRES_USER", "POSTGRES_DB", "PGDATA", "PGPORT", "TZ")

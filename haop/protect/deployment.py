@@ -1,7 +1,7 @@
 """The entry through which `Cluster.of` gets the runtime and the engine of a protected container."""
 
 from haop.clients.postgres.accounts import Accounts
-from haop.project import Project, Secrets
+from haop.core.project import Project, Secrets
 from haop.protect.engine import ObservingEngine
 from haop.protect.runtime import ContainerRuntime
 

@@ -7,7 +7,8 @@ from typing import NoReturn
 
 from haop.backup.config import Archive, archive_with_files
 from haop.clients.postgres.accounts import Accounts
-from haop.engines.nodes import Nodes
+from haop.core.engines.nodes import Nodes
+from haop.core.project import Project, Secrets
 from haop.errors import DeadlineExceeded, Refused
 from haop.model.config.container import NODE
 from haop.model.finding import Finding, Severity, not_examined
@@ -16,7 +17,6 @@ from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.settings import ARCHIVE, Restarts
 from haop.model.status import ClusterStatus, Unreachable
-from haop.project import Project, Secrets
 from haop.protect import definition
 from haop.protect.records import SWAP, Verdict
 from haop.protect.runtime import ContainerRuntime

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from haop.cluster import Cluster, trends
+from haop.core.cluster import Cluster, trends
 from haop.errors import HaopError
 from haop.file_backup.feature import FEATURE as FILE_BACKUP
 from haop.guard import failed_services, process

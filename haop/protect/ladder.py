@@ -22,7 +22,16 @@ from haop.clients.docker import orphans
 from haop.clients.docker.containers import Containers
 from haop.clients.postgres import replication
 from haop.clients.postgres.roles import READER
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import down
+from haop.core.operations.init import Protection
+from haop.core.operations.status import Assessment
+from haop.core.project import CONFIG, ENV, STACK, Project, applied, load, load_folder, location, locks, unfinished
+from haop.core.project.audit import record as record_event
+from haop.core.state import declarations
+from haop.core.state.record import DOT_HAOP, Deleted
+from haop.core.state.records.configuration import ADOPTION, TLS_FOLDER
+from haop.core.state.records.passwords import SECRETS_FOLDER
 from haop.errors import HaopError, Refused
 from haop.features import sidecar_kinds, sidecars_with_data
 from haop.model import container_health
@@ -30,18 +39,9 @@ from haop.model.config import reading
 from haop.model.config.container import IMAGE_PREFIX, NODE
 from haop.model.config.spec import ClusterSpec
 from haop.model.settings import ARCHIVE
-from haop.operations import down
-from haop.operations.init import Protection
-from haop.operations.status import Assessment
-from haop.project import CONFIG, ENV, STACK, Project, applied, load, load_folder, location, locks, unfinished
-from haop.project.audit import record as record_event
 from haop.protect import command, conversion, plan, setup
 from haop.protect.client import ContainerClient
 from haop.protect.records import Verdict
-from haop.state import declarations
-from haop.state.core.configuration import ADOPTION, TLS_FOLDER
-from haop.state.core.passwords import SECRETS_FOLDER
-from haop.state.record import DOT_HAOP, Deleted
 from haop.system import state_file
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress

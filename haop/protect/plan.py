@@ -18,7 +18,8 @@ from haop.backup.service import BackupService
 from haop.clients.docker import helpers, volumes
 from haop.clients.docker.containers import IDENTITY, Containers
 from haop.clients.docker.engine import translate_errors
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import loading, location
 from haop.errors import HaopError, Refused
 from haop.file_backup.mounts import Application
 from haop.model.authentication import ADMIN
@@ -30,7 +31,6 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.project import loading, location
 from haop.protect import client, setup
 from haop.protect.client import ContainerClient
 from haop.protect.setup import ServerFacts

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import IO
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.model import settings
 from haop.model.status import no_primary_error
 from haop.protect.runtime import ContainerRuntime

@@ -4,8 +4,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from haop.core.state.record import Deleted, Record
 from haop.model.hint import only_up
-from haop.state.record import Deleted, Record
 
 
 class Verdict(StrEnum):

@@ -12,6 +12,10 @@ from haop.backup.config import Archive
 from haop.clients.docker import helpers, images, swarm, volumes
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.engine import translate_errors
+from haop.core.project import Project, Secrets
+from haop.core.runtimes.base import Step
+from haop.core.runtimes.compose import bundle, logs, scripts
+from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
@@ -19,13 +23,9 @@ from haop.model.container_health import NO_CONTAINER
 from haop.model.finding import Gap
 from haop.model.hint import Hint
 from haop.model.service import DiskFacts, Endpoint, Job, Service, ServiceState, State
-from haop.project import Project, Secrets
 from haop.protect import client
 from haop.protect.records import ORIGIN, Verdict
 from haop.protect.server import ProtectedServer, is_running
-from haop.runtimes.base import Step
-from haop.runtimes.compose import bundle, logs, scripts
-from haop.runtimes.compose.runtime import ComposeRuntime
 
 _DATA_FOLDERS = ("base", "global", "pg_wal", "pg_xact", "pg_tblspc")
 

@@ -15,9 +15,9 @@ from typing import Any
 from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
 from haop.clients.postgres.connection import query
+from haop.core.project import Project, Secrets
 from haop.errors import HaopError
 from haop.model.config.container import NODE
-from haop.project import Project, Secrets
 from haop.protect import client, lineage
 from haop.protect.client import ContainerClient, WithUsersContainer
 from haop.protect.lineage import ServerWal, WalEnd

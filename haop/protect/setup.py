@@ -8,10 +8,10 @@ from typing import Self
 
 from haop.clients.postgres import roles
 from haop.clients.postgres.connection import query
+from haop.core.project import Secrets
 from haop.errors import Refused
 from haop.model.authentication import ADMIN
 from haop.model.settings import ARCHIVE
-from haop.project import Secrets
 from haop.protect.client import ContainerClient
 
 GROUP = roles.GROUP

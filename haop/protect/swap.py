@@ -12,18 +12,18 @@ from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.clients.docker import helpers, volumes
 from haop.clients.postgres.connection import query
+from haop.core.project.audit import record
+from haop.core.runtimes.jobs import RunningJob, StepFailed
+from haop.core.state.record import Damaged
+from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
 from haop.model.config.container import NODE
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
-from haop.project.audit import record
 from haop.protect.records import ORIGIN, SWAP, Swap, Verdict
 from haop.protect.runtime import ContainerRuntime
 from haop.protect.server import is_running
 from haop.protect.setup import ServerFacts
-from haop.runtimes.jobs import RunningJob, StepFailed
-from haop.state.core import replacement
-from haop.state.record import Damaged
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import shipped
 from haop.system.programs import defer_signals

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from haop.core.project import Project, locks
+from haop.core.project.unfinished import Unfinished, interrupted_finding
 from haop.model.hint import only_up
-from haop.project import Project, locks
-from haop.project.unfinished import Unfinished, interrupted_finding
 from haop.protect.records import SWAP
 
 

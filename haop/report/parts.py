@@ -14,16 +14,17 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, TypeVar
 
-from haop import __version__, project
-from haop.cluster import Cluster
+from haop import __version__
+from haop.core import project
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.operations import logs as operations
+from haop.core.project import CONFIG, ENV, Event, Project, Secrets
 from haop.errors import BadConfiguration, HaopError
 from haop.model.config import reading
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import State
-from haop.operations import desired_configuration
-from haop.operations import logs as operations
-from haop.project import CONFIG, ENV, Event, Project, Secrets
 from haop.report import configuration, logs, stored_secrets
 from haop.report.redaction import Redactor
 from haop.system import files, private_files

@@ -5,11 +5,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from haop.adoption.records import AGREED_PASSWORDS
+from haop.core.project import CONFIG, ENV
+from haop.core.state.records.pairing import BASE_FILES, PEER_FILES
+from haop.core.state.records.passwords import HELD_PASSWORDS, RETIRED_PASSWORDS, SUPERUSER_PASSWORDS
 from haop.follow import peer_files
-from haop.project import CONFIG, ENV
 from haop.report import configuration
-from haop.state.core.pairing import BASE_FILES, PEER_FILES
-from haop.state.core.passwords import HELD_PASSWORDS, RETIRED_PASSWORDS, SUPERUSER_PASSWORDS
 
 _DAMAGED = (OSError, ValueError, TypeError)
 

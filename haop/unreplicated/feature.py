@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
-from haop.engines.base import EventCallback, Promotion, Switch
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.engines.base import EventCallback, Promotion, Switch
+from haop.core.project import guard_hold
 from haop.errors import HaopError
 from haop.model.finding import Finding, not_examined
-from haop.project import guard_hold
 from haop.unreplicated import findings, statistics
 from haop.unreplicated.survey import survey
 

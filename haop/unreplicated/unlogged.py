@@ -1,6 +1,6 @@
 """Warns of unlogged tables and sequences, for the commands that reset them without a switchover."""
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.finding import Finding, not_examined
 from haop.unreplicated import findings

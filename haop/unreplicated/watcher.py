@@ -5,10 +5,10 @@ from typing import Any
 
 from haop.agent.statistics import Settings
 from haop.clients.postgres.connection import Login, query
+from haop.core.project import Secrets
 from haop.model import settings as session
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
-from haop.project import Secrets
 
 
 def settings(spec: ClusterSpec, host: HostSpec, secrets: Secrets) -> dict[str, Any]:

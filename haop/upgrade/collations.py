@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from haop.clients.postgres.connection import connected, query
-from haop.cluster import Cluster
-from haop.engines.nodes import observe_after_stall
+from haop.core.cluster import Cluster
+from haop.core.engines.nodes import observe_after_stall
 from haop.errors import ConnectionFailed
 from haop.upgrade import databases
 from haop.upgrade.databases import Collation

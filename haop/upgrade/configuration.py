@@ -5,12 +5,12 @@ import re
 from functools import partial
 from pathlib import Path
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.project import CONFIG, Edit, Project, loading, toml_text
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS, SUPPORTED
-from haop.operations import desired_configuration
-from haop.project import CONFIG, Edit, Project, loading, toml_text
 from haop.upgrade import records
 from haop.upgrade.records import Programs
 

@@ -6,9 +6,9 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from haop.clients.postgres.connection import query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.jobs import RunningJob, values
 from haop.model import settings as session
-from haop.runtimes.jobs import RunningJob, values
 from haop.system.tolerance import tolerated
 from haop.upgrade import jobs
 from haop.upgrade.databases import Offer, Source

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 import psycopg
 
 from haop.clients.postgres.connection import BoundedConnection, error_summary, query
-from haop.cluster import Cluster, sessions
+from haop.core.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed
 from haop.model.settings import OF_RESULTS
 
@@ -125,7 +125,7 @@ def examine_primary(cluster: Cluster) -> Source:
 
 
 def run(link: BoundedConnection, statement: str) -> list[tuple[object, ...]]:
-    """Run a statement with names that were read through `haop.cluster.sessions`, and return its rows."""
+    """Run a statement with names that were read through `haop.core.cluster.sessions`, and return its rows."""
     cursor = link.execute(statement.encode(errors="surrogateescape"))
     return cursor.fetchall() if cursor.rownumber is not None else []
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
-from haop.state.core.replacement import Replacement, Task
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
+from haop.core.state.records.replacement import Replacement, Task
 from haop.system.progress import Progress
 from haop.upgrade import databases, records
 from haop.upgrade.records import Phase

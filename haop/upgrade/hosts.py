@@ -5,10 +5,10 @@ from contextlib import contextmanager, suppress
 
 from haop.clients.docker import base_image, engine, registry
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.errors import CommandFailed, HostUnreachable, Refused
 from haop.model.config.hosts import VOTER
-from haop.runtimes.hosts.runtime import HostsRuntime
 from haop.system.progress import Progress
 from haop.upgrade.images import Image, Tag
 

@@ -3,13 +3,13 @@
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 
-from haop.cluster import Cluster
-from haop.engines.base import Upgradable
+from haop.core.cluster import Cluster
+from haop.core.engines.base import Upgradable
+from haop.core.project import rendering
+from haop.core.runtimes.jobs import RunningJob
 from haop.errors import OtherVersion, Refused
 from haop.model.config.spec import node_image
 from haop.model.service import Job
-from haop.project import rendering
-from haop.runtimes.jobs import RunningJob
 from haop.system.progress import Progress
 
 

@@ -12,20 +12,20 @@ from datetime import datetime
 
 from haop.backup.repository import local_time
 from haop.clients.postgres import replication
-from haop.cluster import Cluster, row_counters, sessions
-from haop.cluster.feature import features, planned_stop, prepare_replacement, stop_features
-from haop.engines.base import Upgradable
+from haop.core.cluster import Cluster, row_counters, sessions
+from haop.core.cluster.feature import features, planned_stop, prepare_replacement, stop_features
+from haop.core.engines.base import Upgradable
+from haop.core.operations import outage, status, up, up_steps
+from haop.core.operations.apply import apply
+from haop.core.project import Project, data_version, guard_hold
+from haop.core.project.audit import audited
+from haop.core.state.records import replacement
+from haop.core.state.records.failover import PAUSE_REPLACING
+from haop.core.state.records.operations import TRENDS
 from haop.errors import HaopError, Refused
 from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, State
-from haop.operations import outage, status, up, up_steps
-from haop.operations.apply import apply
-from haop.project import Project, data_version, guard_hold
-from haop.project.audit import audited
-from haop.state.core import replacement
-from haop.state.core.failover import PAUSE_REPLACING
-from haop.state.core.operations import TRENDS
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

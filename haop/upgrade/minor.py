@@ -8,16 +8,16 @@ from dataclasses import dataclass, replace
 
 from haop.clients.docker import base_image
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster, command_lock, sessions
+from haop.core.cluster import Cluster, command_lock, sessions
+from haop.core.operations import desired_configuration, render, restart, status, switchover, up
+from haop.core.project import config_file
+from haop.core.project.audit import audited
+from haop.core.runtimes.jobs import StepFailed
+from haop.core.state.records import pairing
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint
 from haop.model.server import format_version
-from haop.operations import desired_configuration, render, restart, status, switchover, up
-from haop.project import config_file
-from haop.project.audit import audited
-from haop.runtimes.jobs import StepFailed
-from haop.state.core import pairing
 from haop.system.progress import Progress
 from haop.upgrade import collations, configuration, databases, hosts, images, jobs, records
 from haop.upgrade.conversion import Conversion, Target

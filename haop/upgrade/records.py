@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from shlex import quote
 
+from haop.core.project import Project
+from haop.core.state.record import Deleted, Record
+from haop.core.state.records import pairing
 from haop.model.hint import Hint
-from haop.project import Project
-from haop.state.core import pairing
-from haop.state.record import Deleted, Record
 
 MINOR_REMEDY = Hint("complete the upgrade: haop up; haop upgrade", "up")
 

@@ -6,17 +6,17 @@ from dataclasses import dataclass, replace
 from shlex import quote
 
 from haop.backup import folder
-from haop.cluster import Cluster, command_lock, limits
-from haop.engines.base import Upgradable
-from haop.engines.nodes import observe_after_stall
+from haop.core.cluster import Cluster, command_lock, limits
+from haop.core.engines.base import Upgradable
+from haop.core.engines.nodes import observe_after_stall
+from haop.core.operations import render, up
+from haop.core.project import guard_hold, intent
+from haop.core.runtimes.jobs import RestoreFailed, StepFailed, values
 from haop.errors import DeadlineExceeded, HaopError, NoPrimary, Refused
 from haop.model.config.endpoint import WAIT_SECONDS
 from haop.model.hint import only_up, sql_for_each, tablespace_removal
 from haop.model.text import elapsed_seconds, size
 from haop.model.versions import VERSIONS
-from haop.operations import render, up
-from haop.project import guard_hold, intent
-from haop.runtimes.jobs import RestoreFailed, StepFailed, values
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

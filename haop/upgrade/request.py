@@ -3,12 +3,12 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.status import Assessment
+from haop.core.project import load
+from haop.core.state.records import replacement
 from haop.errors import Refused
 from haop.model.hint import only_up
-from haop.operations.status import Assessment
-from haop.project import load
-from haop.state.core import replacement
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.upgrade import configuration, major, minor, records, rehearsal

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from haop.clients.postgres.connection import BoundedConnection, query
-from haop.cluster import Cluster, sessions
+from haop.core.cluster import Cluster, sessions
 from haop.errors import ConnectionFailed
 from haop.model.finding import Gap
 from haop.model.versions import TEXT_SEARCH, VERSIONS, Change

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from haop.core.project import Project, locks
+from haop.core.project.unfinished import Unfinished
 from haop.model.finding import Finding, Severity
-from haop.project import Project, locks
-from haop.project.unfinished import Unfinished
 from haop.upgrade import records
 
 

@@ -2,8 +2,8 @@
 
 import logging
 
-from haop.cluster import Cluster
-from haop.cluster.feature import Feature
+from haop.core.cluster import Cluster
+from haop.core.cluster.feature import Feature
 from haop.errors import HaopError
 from haop.system.progress import Progress
 from haop.warmup import cache

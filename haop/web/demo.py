@@ -12,10 +12,10 @@ from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
 
-from haop.cluster import Cluster
 from haop.connect import dsn
+from haop.core.cluster import Cluster
+from haop.core.operations.init import free_ports
 from haop.errors import DeadlineExceeded, HaopError, Refused
-from haop.operations.init import free_ports
 from haop.system import files, pids
 from haop.system.programs import run, spawn
 from haop.system.waiting import wait_until

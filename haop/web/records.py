@@ -1,6 +1,6 @@
 """What the demo application stores."""
 
-from haop.state.record import Deleted, Entry, Kind, Location
+from haop.core.state.record import Deleted, Entry, Kind, Location
 
 DEMO_FILES = Entry(
     "web",

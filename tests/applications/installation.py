@@ -8,7 +8,7 @@ from pathlib import Path
 
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import docker, leftovers, loaded, try_docker
+from tests.core.compose.stacks import docker, leftovers, loaded, try_docker
 
 HERE = Path(__file__).parent
 

@@ -11,8 +11,8 @@ from tests import support
 from tests.applications.clients import MediaWiki, Synapse
 from tests.applications.installation import compose, installed, up
 from tests.applications.writers import writing
-from tests.compose.stacks import docker, haop_subprocess, loaded
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker, haop_subprocess, loaded
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
 

@@ -16,10 +16,10 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from haop.model.lsn import Lsn
 from haop.model.settings import ARCHIVE
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet

@@ -9,13 +9,13 @@ import pytest
 from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.errors import HaopError, Refused
 from haop.model.service import State
 from haop.model.settings import ARCHIVE
-from haop.operations import status
-from haop.operations.up import up
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

@@ -10,9 +10,9 @@ from haop.backup.choice import Target
 from haop.backup.commit import Commit
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
+from haop.core.project import applied
 from haop.errors import Refused
 from haop.model.lsn import Lsn
-from haop.project import applied
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

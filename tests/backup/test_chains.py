@@ -10,9 +10,9 @@ from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.restore import seed_standby
 from haop.backup.service import BackupService
-from haop.cluster import Cluster, sessions
+from haop.core.cluster import Cluster, sessions
+from haop.core.project import load
 from haop.errors import HaopError
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

@@ -17,10 +17,10 @@ from haop.backup.choice import WalRun
 from haop.backup.commit import Commit
 from haop.backup.repository import History
 from haop.backup.service import BackupService
+from haop.core.operations.up import up
 from haop.errors import HaopError, Refused
 from haop.model.lsn import Lsn
 from haop.model.server import Fork
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

@@ -12,7 +12,7 @@ import pytest
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drills.measure import Result
 from haop.drills.run import DrillRun
 from haop.drills.scenarios import find

@@ -10,7 +10,7 @@ from haop.backup.service import BackupService
 from haop.errors import HaopError
 from tests import support
 from tests.backup.support import await_archived, repository, switch_wal, take_backup, with_repository
-from tests.postgres.damage import LARGE_ROWS, VALUE, change_files, commands_in, file_of, overwrite
+from tests.core.postgres.damage import LARGE_ROWS, VALUE, change_files, commands_in, file_of, overwrite
 
 # Planning a query of this table fails without the application's search_path.
 INDEX_WITH_FUNCTION = """

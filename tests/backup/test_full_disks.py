@@ -7,10 +7,10 @@ import pytest
 from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.up import up
 from haop.errors import Refused
-from haop.operations import status
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

@@ -6,8 +6,8 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.operations.down import down
+from haop.core.cluster import Cluster
+from haop.core.operations.down import down
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, take_backup, write
@@ -53,7 +53,7 @@ def test_up_completes_a_restore_that_was_killed_while_the_old_primary_still_ran(
         assert haop("-C", str(shared.project.root), "rejoin", standby, "--yes").code == 0
 
     support.run_shell_on_node(shared, primary, 'touch "$PGDATA/of-the-old-data"')
-    at = "before haop.engines.streaming.promotions.Promotions.settle"
+    at = "before haop.core.engines.streaming.promotions.Promotions.settle"
     assert interrupt_and_recover(shared, haop, RESTORE, at, meanwhile=rejoin) == ["up"]
     assert not support.streaming(shared).data.has_file(primary, PurePosixPath("of-the-old-data"))
 
@@ -63,7 +63,7 @@ def test_hints_create_no_empty_cluster_after_a_killed_up_from_backup(shared):
     await_archived(shared)
     before = rows_of(shared)
     down(shared, support.Quiet(), volumes=True, report=lambda _: None)
-    interrupt((*where, "up", "--from-backup", "--yes"), "after haop.state.core.replacement.begin")
+    interrupt((*where, "up", "--from-backup", "--yes"), "after haop.core.state.records.replacement.begin")
     assert follow_hints(shared.project.root)[-1] == "up --from-backup"
     assert rows_of(shared) == before
 

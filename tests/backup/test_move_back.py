@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 import pytest
 
 from haop.clients.postgres.binaries import installation
-from haop.cluster import Cluster
-from haop.operations.up import up
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take_backup

@@ -21,9 +21,9 @@ from haop.backup.choice import Target
 from haop.backup.config import Offsite
 from haop.backup.repository import Health
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
-from haop.operations import status
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store

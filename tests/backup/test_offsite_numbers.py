@@ -2,9 +2,9 @@
 
 import pytest
 
-from haop.project import rendering
-from tests.compose.stacks import docker
+from haop.core.project import rendering
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
 
 STEPS = """
 state=$(mktemp -d)

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 import pytest
 
 from haop.backup.repository import active_lineages, parse_lineages
-from haop.project import rendering
+from haop.core.project import rendering
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.conftest import REQUIRED
 

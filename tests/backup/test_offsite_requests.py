@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.operations import status
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import load_folder
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID
 from tests.backup.support import archived, take_backup, write

@@ -9,7 +9,7 @@ import pytest
 
 from haop.backup.repository import parse
 from haop.cli.output import backup as output
-from haop.project import load_folder
+from haop.core.project import load_folder
 from tests import support
 from tests.backup.support import with_repository
 

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from tests.backup.support import repository, rows, switch_wal, take_backup, write
 from tests.backup.test_offsite import shop, store, store_path, sync_offsite
 

@@ -17,10 +17,10 @@ from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.errors import Refused
-from haop.operations.up import up
-from haop.project import load_folder
 from tests import support
 from tests.backup.support import (
     await_archived,

@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
 from haop.model.lsn import Lsn
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, current_lsn, restored_rows, switch_wal, take_backup, write

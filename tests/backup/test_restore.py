@@ -9,9 +9,9 @@ import pytest
 from haop.backup.choice import Target
 from haop.backup.request import WRITABLE
 from haop.backup.restore import ClusterRestore, plan
-from haop.cluster import Cluster
-from haop.operations import status
-from haop.operations.up import up
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, restored_rows, take_backup, write

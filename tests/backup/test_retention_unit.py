@@ -10,9 +10,9 @@ import pytest
 
 from haop.backup.config import Archive
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from haop.model.config.table import Table
-from haop.project import load_folder
 from tests import support
 from tests.backup.support import archived, repository, take_backup, with_repository
 

@@ -6,10 +6,10 @@ import re
 import pytest
 
 from haop.backup.choice import Target
-from haop.cluster import Cluster
-from haop.operations import status
-from haop.operations.up import up
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

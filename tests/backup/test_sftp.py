@@ -9,9 +9,9 @@ from contextlib import suppress
 import pytest
 
 from haop.backup.service import OffsiteStore
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from haop.errors import BadConfiguration
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, rows, take_backup, write

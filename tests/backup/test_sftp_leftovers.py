@@ -12,8 +12,8 @@ import pytest
 from haop.system.waiting import wait_until
 from tests.backup.test_offsite_protocol import FIRST, SECOND, SIZE, Machine, segment, wal
 from tests.backup.test_sftp import server  # noqa: F401 - a fixture
-from tests.compose.stacks import docker
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
 from tests.releases.versions import CHECKOUT
 
 

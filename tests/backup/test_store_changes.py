@@ -7,9 +7,9 @@ import pytest
 
 from haop.backup import commands
 from haop.backup.store import recovery_file
-from haop.cluster import Cluster
-from haop.operations.apply import apply
-from haop.project import load, load_folder
+from haop.core.cluster import Cluster
+from haop.core.operations.apply import apply
+from haop.core.project import load, load_folder
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support

@@ -8,9 +8,9 @@ import pytest
 from haop.backup import commands
 from haop.backup.store import recovery_file, setup
 from haop.backup.store.access import VARIABLES
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import env_file, load
 from haop.errors import HaopError
-from haop.project import env_file, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support

@@ -11,7 +11,7 @@ import pytest
 from haop.backup.changes.names import record as record_names
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.backup.support import archived, take_backup
 from tests.conftest import Haop

@@ -10,10 +10,10 @@ import pytest
 
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.model.lsn import Lsn
-from haop.operations.up import up
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

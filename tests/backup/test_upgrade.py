@@ -6,9 +6,9 @@ import shutil
 from contextlib import contextmanager
 
 from haop.backup.choice import Target
-from haop.cluster import Cluster
-from haop.operations import status
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID

@@ -9,14 +9,14 @@ import pytest
 
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
-from haop.engines.streaming import unconfirmed_standbys
-from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
+from haop.core.cluster import Cluster
+from haop.core.engines.streaming import unconfirmed_standbys
+from haop.core.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
+from haop.core.operations import failover, status
+from haop.core.operations.up import up
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 from haop.model.settings import ARCHIVE
-from haop.operations import failover, status
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take_backup, write

@@ -17,10 +17,10 @@ import typer.main
 
 from haop.cli.app import app
 from haop.clients.postgres.binaries import Installation, installation
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load
+from haop.core.runtimes.local import preflight
 from haop.model.config.spec import POSTGRES_VERSIONS
-from haop.project import load
-from haop.runtimes.local import preflight
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
@@ -573,7 +573,7 @@ def test_servers_started_by_root_run_as_another_user(haop: Haop, live: Cluster) 
     assert Path(f"/proc/{pid}").stat().st_uid == support.local(live).run_as.uid != 0
 
 
-# --- A full or read-only disk under a local project; tests/compose has the same for a volume
+# --- A full or read-only disk under a local project; tests/core/compose has the same for a volume
 
 
 def mount(*arguments: str) -> None:

@@ -24,10 +24,10 @@ import haop as package
 from haop.cli.app import app
 from haop.cli.dialogue import Terminal, warning_if_interrupted
 from haop.clients.postgres.connection import Login
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import intent, load
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
-from haop.project import intent, load
 from haop.web.config import Web
 from tests import support
 from tests.conftest import RUNTIMES, Haop, require_compose
@@ -96,7 +96,7 @@ def shop(folder: Path) -> Iterator[Cluster]:
     """A running cluster that the tests below share; each leaves it healthy. A drill loses nothing there: it is sync.
 
     It uses the local runtime, because these tests inspect its files and processes. Output that differs for
-    containers is tested in tests/compose.
+    containers is tested in tests/core/compose.
     """
     with support.running(support.make_project(folder / "shop", durability="sync")) as cluster:
         yield cluster

@@ -1,6 +1,6 @@
 """`haop psql` and `haop dsn` against real servers; and how haop exits on signals.
 
-Local runtime only. The tests for containers are in tests/compose/test_secrets.py.
+Local runtime only. The tests for containers are in tests/core/compose/test_secrets.py.
 """
 
 import ast
@@ -22,8 +22,8 @@ import psycopg
 import pytest
 
 from haop.clients.postgres.binaries import installation
-from haop.cluster import Cluster
-from haop.project import load
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require

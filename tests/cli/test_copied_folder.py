@@ -8,9 +8,9 @@ import typer
 
 from haop.cli.app import app
 from haop.cli.copied_folder import DESTRUCTIVE, require_project_folder
-from haop.cluster import Cluster
-from haop.project import applied, audit, load, project_folder
-from haop.state.core import replacement
+from haop.core.cluster import Cluster
+from haop.core.project import applied, audit, load, project_folder
+from haop.core.state.records import replacement
 from tests import support
 from tests.backup.support import with_repository
 from tests.copies import assert_refused, copy_of

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.init import InitOptions
+from haop.core.project import env_file, load
 from haop.model.config.spec import ClusterSpec
 from haop.move import configuration as moved
-from haop.operations.init import InitOptions
-from haop.project import env_file, load
 from haop.report import configuration
 from tests import support
 from tests.conftest import Haop

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from haop.core.operations import init
 from haop.errors import Refused
-from haop.operations import init
 
 
 @pytest.mark.quick

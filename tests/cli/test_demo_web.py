@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.runtimes.local.processes import port_holder
+from haop.core.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
 from haop.web import demo
 from tests import support

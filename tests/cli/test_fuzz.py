@@ -26,11 +26,11 @@ from haop.cli.app import app
 from haop.cli.output import console
 from haop.clients.postgres import binaries
 from haop.connect import psql
+from haop.core.runtimes.compose.runtime import ComposeRuntime
+from haop.core.runtimes.local.runtime import LocalRuntime
 from haop.errors import HaopError
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
-from haop.runtimes.compose.runtime import ComposeRuntime
-from haop.runtimes.local.runtime import LocalRuntime
 from haop.system import priority
 from tests.conftest import RUNTIMES, SEED
 

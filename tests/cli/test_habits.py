@@ -18,9 +18,9 @@ from rich.console import Console
 
 from haop.cli.app import app
 from haop.cli.output import status as tables
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.status import Assessment
 from haop.model.finding import Finding, Severity
-from haop.operations.status import Assessment
 from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_widths import status

@@ -13,10 +13,10 @@ from typing import Any
 import psutil
 import pytest
 
-from haop.cluster import Cluster
-from haop.operations import status
-from haop.project import guard_hold, intent, locks, moved
-from haop.state.core.move import Arrival
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import guard_hold, intent, locks, moved
+from haop.core.state.records.move import Arrival
 from tests import support
 from tests.conftest import Haop
 
@@ -24,9 +24,9 @@ from tests.conftest import Haop
 HOLD_LOCK = """
 import sys
 from pathlib import Path
-from haop.project import locks
+from haop.core.project import locks
 from haop.system.programs import spawn
-from haop.project import load
+from haop.core.project import load
 
 project = load(Path(sys.argv[1]))
 with locks.hold_project(project, "up"):
@@ -38,8 +38,8 @@ CONTEND_FOR_LOCK = """
 import os, sys
 from pathlib import Path
 from haop.errors import Refused
-from haop.project import locks
-from haop.project import load
+from haop.core.project import locks
+from haop.core.project import load
 
 project, inside, entered = load(Path(sys.argv[1])), Path(sys.argv[2]), 0
 for _ in range(300):
@@ -56,8 +56,8 @@ TRY_LOCK = """
 import sys
 from pathlib import Path
 from haop.errors import Refused
-from haop.project import locks
-from haop.project import load
+from haop.core.project import locks
+from haop.core.project import load
 
 try:
     with locks.hold_project(load(Path(sys.argv[1])), "up"):

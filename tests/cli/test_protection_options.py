@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from haop.backup.folder import check_new
+from haop.core.project import load
 from haop.errors import Refused
-from haop.project import load
 
 pytestmark = pytest.mark.quick
 INIT = ("init", "shop", "--runtime", "compose")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.project import load
+from haop.core.project import load
 from tests import support, terminal
 from tests.conftest import REQUIRED
 

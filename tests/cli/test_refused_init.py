@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from haop.core.operations import init, render
 from haop.errors import Refused
-from haop.operations import init, render
 
 pytestmark = pytest.mark.quick
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from haop.operations import salvage
-from haop.project import Project, load
+from haop.core.operations import salvage
+from haop.core.project import Project, load
 from tests import support
 from tests.conftest import Haop
 

@@ -1,6 +1,6 @@
 """After a cluster's whole lifecycle, the secrets of .env are only in files that no other user can read.
 
-Secrets in Docker's own output are tested in tests/compose/test_secrets.py.
+Secrets in Docker's own output are tested in tests/core/compose/test_secrets.py.
 """
 
 import json
@@ -17,11 +17,11 @@ from urllib.parse import quote
 import dotenv
 import pytest
 
-from haop.cluster import Cluster
-from haop.project import load
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from tests import support
-from tests.compose import stacks
 from tests.conftest import Haop
+from tests.core.compose import stacks
 
 ODD = "@/%+ &=?#"  # characters that a URL must escape
 # The files below .haop and the cluster's home that may contain secrets: a pattern and its mode. Files that other users
@@ -184,7 +184,7 @@ def assert_files_are_clean(cluster: Cluster, secrets: dict[str, str]) -> None:
 BUG = """
 import sys
 from haop.cli.app import main
-from haop.engines.streaming.engine import StreamingEngine
+from haop.core.engines.streaming.engine import StreamingEngine
 
 def observe(self):
     secrets, password, services = self.secrets, self.secrets.database_password, self.services()

@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import sizing
+from haop.core.operations.init import InitOptions, initialise, specification
+from haop.core.project import Project, load
+from haop.core.runtimes.hosts import ssh
 from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.sizing import Machine, settings_for_machine
-from haop.operations import sizing
-from haop.operations.init import InitOptions, initialise, specification
-from haop.project import Project, load
 from haop.report import configuration
-from haop.runtimes.hosts import ssh
 from haop.system.programs import run
 
 pytestmark = pytest.mark.quick

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.project import load_folder
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from tests import support
 from tests import terminal as screen
 from tests.findings import assert_succeeded

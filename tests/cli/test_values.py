@@ -6,10 +6,10 @@ import tomllib
 
 import pytest
 
+from haop.core.project import load
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
-from haop.project import load
 from tests import support
 
 pytestmark = pytest.mark.quick

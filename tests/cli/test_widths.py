@@ -13,6 +13,7 @@ from haop.check.results import Check, CheckReport, Outcome
 from haop.cli.app import app
 from haop.cli.output import check, console, doctor, drill
 from haop.cli.output import status as tables
+from haop.core.operations.status import Assessment
 from haop.drills.scenarios import drills
 from haop.drills.series import Series
 from haop.model.config.spec import ClusterSpec, NodeSpec
@@ -22,7 +23,6 @@ from haop.model.server import Sender
 from haop.model.service import Endpoint
 from haop.model.status import ClusterStatus
 from haop.model.wrapping import wrap
-from haop.operations.status import Assessment
 from tests import terminal
 from tests.cli.test_docs import ROOT, messages
 from tests.drills.test_history import LOSSY, SEEN, report

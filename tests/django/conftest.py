@@ -5,13 +5,13 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.engines.nodes import verify_replay
+from haop.core.cluster import Cluster
+from haop.core.engines.nodes import verify_replay
+from haop.core.operations import status
+from haop.core.operations.up import up
+from haop.core.project import guard_hold
 from haop.guard import process
 from haop.model.health import Health
-from haop.operations import status
-from haop.operations.up import up
-from haop.project import guard_hold
 from tests import support
 from tests.support import Quiet
 

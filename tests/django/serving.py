@@ -19,7 +19,7 @@ from urllib.parse import quote
 
 import psycopg
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from haop.check import application
 from haop.cli.app import app
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.django.serving import await_status, served
 

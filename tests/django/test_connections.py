@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.django.serving import served, urls
 from tests.django.test_multiple_databases import python

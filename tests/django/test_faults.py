@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.operations import switchover
-from haop.project import guard_hold
+from haop.core.cluster import Cluster
+from haop.core.operations import switchover
+from haop.core.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import restore_health

@@ -18,8 +18,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as some
 
-from haop.cluster import Cluster
-from haop.engines.base import ignore_event
+from haop.core.cluster import Cluster
+from haop.core.engines.base import ignore_event
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.django.serving import REPOSITORY, urls
 

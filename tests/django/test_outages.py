@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.django.conftest import restore_health

@@ -12,8 +12,8 @@ import pytest
 from selenium import webdriver
 from selenium.webdriver.common.by import By
 
-from haop.cluster import Cluster
-from haop.project import guard_hold
+from haop.core.cluster import Cluster
+from haop.core.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
 from tests.browser import SIZES, chromium

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED

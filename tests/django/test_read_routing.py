@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.django.serving import REPOSITORY, served, urls

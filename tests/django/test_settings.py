@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 
+from haop.core.operations.init import InitOptions, initialise
 from haop.django import databases
-from haop.operations.init import InitOptions, initialise
 from tests.django.serving import REPOSITORY
 
 pytestmark = pytest.mark.quick

@@ -12,10 +12,10 @@ import pytest
 from haop.drift.records import BASELINE
 from haop.system.waiting import wait_until
 from tests import support, terminal
-from tests.compose.application import Stack
-from tests.compose.stacks import docker
-from tests.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.conftest import require_compose
+from tests.core.compose.application import Stack
+from tests.core.compose.stacks import docker
+from tests.core.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.failure_points import interrupt
 from tests.monitoring.receiver import Receiver
 
@@ -183,7 +183,8 @@ def test_wrong_edit_leaves_haop_toml_and_its_correction_is_carried(shop):
     fail_over(stack)
 
     interrupt(
-        ("-C", stack.folder, "up", "--carry-edits", "--yes"), "before haop.engines.streaming.following._exit_message"
+        ("-C", stack.folder, "up", "--carry-edits", "--yes"),
+        "before haop.core.engines.streaming.following._exit_message",
     )
     stack.edit("./empty:/usr/bin/sed:ro", "./import/rows:/usr/bin/sed-2:ro")
     shop.script("up --carry-edits --yes")

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from haop.operations import status
-from haop.project import load
+from haop.core.operations import status
+from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
 

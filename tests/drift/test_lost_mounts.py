@@ -5,10 +5,10 @@ import shutil
 
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.application import Stack
-from tests.compose.stacks import docker
-from tests.compose.test_adopt_routines import ROWS, SHOP, await_primary, await_watching
 from tests.conftest import require_compose
+from tests.core.compose.application import Stack
+from tests.core.compose.stacks import docker
+from tests.core.compose.test_adopt_routines import ROWS, SHOP, await_primary, await_watching
 from tests.drift.test_adopted_service import Shop
 from tests.hints import follow_hints
 

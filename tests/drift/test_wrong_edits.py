@@ -7,11 +7,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.project import load, toml_text
+from haop.core.cluster import Cluster
+from haop.core.project import load, toml_text
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import docker, try_docker
+from tests.core.compose.stacks import docker, try_docker
 from tests.failure_points import interrupt
 
 # Only these data make a server fail without that setting, so a trial on other data cannot show it.
@@ -162,7 +162,7 @@ def test_container_that_keeps_ending_is_replaced(shop, folder, number):
     edited = shop.set("compose", "volumes", [f"{folder}/empty:/usr/bin/sed:ro"])  # only the node script needs it
     if number:
         arguments = ("-C", shop.root, "up", "--yes")
-        interrupt(arguments, "before haop.engines.streaming.following._exit_message", number=number)
+        interrupt(arguments, "before haop.core.engines.streaming.following._exit_message", number=number)
         assert bool(shop.cluster.project.spec.compose.volumes) == (number is signal.SIGKILL)
     assert "taken back the edit of compose.volumes" in shop.run("up", "--yes", code=1)
     assert shop.toml.read_text() == edited

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.drills import history
-from haop.project import load
 from tests import support
 from tests.conftest import Haop
 from tests.django.conftest import TABLE

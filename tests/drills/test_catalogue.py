@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import intent
 from haop.drills.measure import Result
 from haop.drills.run import DrillRun
 from haop.drills.scenarios import drills, find, require_known
 from haop.errors import BadConfiguration, Refused
 from haop.model.config.drills import Objectives
-from haop.operations.up import up
-from haop.project import intent
 from tests import support
+from tests.core.hosts import test_three_hosts
 from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
-from tests.hosts import test_three_hosts
 from tests.support import Quiet
 
 DOCS = Path(__file__).parents[2] / "docs"

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import intent, load
 from haop.drills import preflight
-from haop.project import intent, load
 from tests import support
 from tests.conftest import Haop
 

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.salvage import segments
+from haop.core.project import intent
 from haop.drills import ledger as ledger_file
 from haop.drills import queries
 from haop.drills.ledger import Ledger, Outcome
@@ -18,8 +20,6 @@ from haop.drills.scenarios import find
 from haop.drills.summary import anomalous_rows
 from haop.drills.workload import Workload
 from haop.errors import NoPrimary
-from haop.operations.salvage import segments
-from haop.project import intent
 from haop.system.waiting import wait_until
 from tests import support
 from tests.schemas import validated

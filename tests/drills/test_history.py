@@ -12,7 +12,8 @@ import pytest
 from rich.console import Console
 
 from haop.cli.output import drill
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import intent
 from haop.drills import export, history, series
 from haop.drills import run as repeat
 from haop.drills.measure import Measurement, Result, Verdict
@@ -21,7 +22,6 @@ from haop.drills.report import NOTES, Application, Event, Promoter, Report, stor
 from haop.drills.run import DrillRun
 from haop.drills.scenarios import find
 from haop.errors import NoPrimary
-from haop.project import intent
 from haop.system import state_file
 from tests import support
 from tests.conftest import Haop

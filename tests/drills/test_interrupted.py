@@ -9,14 +9,14 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.operations.up import up
+from haop.core.project import intent
+from haop.core.state.records.operations import Intent
 from haop.drills import history
 from haop.model.health import Health
 from haop.model.service import State
-from haop.operations import status
-from haop.operations.up import up
-from haop.project import intent
-from haop.state.core.operations import Intent
 from haop.system.waiting import wait_until
 from tests import support
 from tests.failure_points import interrupt

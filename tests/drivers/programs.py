@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.endpoint import config
 from haop.system.waiting import wait_until
 from tests import support

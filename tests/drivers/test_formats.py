@@ -8,10 +8,10 @@ from urllib.parse import quote
 
 import pytest
 
-from haop.cluster import Cluster
 from haop.connect.dsn import ROUTES
 from haop.connect.formats import DISABLE_PREPARE
-from haop.project import certificates, load
+from haop.core.cluster import Cluster
+from haop.core.project import certificates, load
 from tests import support
 from tests.conftest import MAJORS, Haop, require
 from tests.drivers.programs import DRIVERS, READ, Client, Driver, client, lost, prepare, require_drivers

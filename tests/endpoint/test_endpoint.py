@@ -16,16 +16,16 @@ import psutil
 import psycopg
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import rejoin, status, switchover
+from haop.core.operations.up import up
+from haop.core.project import guard_hold, load_folder, locks
+from haop.core.runtimes.local import processes
 from haop.endpoint.config import address
 from haop.model.service import State
-from haop.operations import rejoin, status, switchover
-from haop.operations.up import up
-from haop.project import guard_hold, load_folder, locks
-from haop.runtimes.local import processes
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.support import Quiet
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import dotenv
 import psycopg
 
-from haop.cluster import Cluster
-from haop.project import load
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from tests import support
 from tests.backup.support import take_backup, with_repository
 from tests.every_command import folders

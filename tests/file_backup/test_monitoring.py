@@ -5,12 +5,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from haop.core.operations.status import Assessment
 from haop.file_backup import findings
 from haop.file_backup.records import Status
 from haop.model.health import Health
 from haop.monitoring import alerts, metrics
 from haop.monitoring.snapshot import SlowMetrics, Snapshot
-from haop.operations.status import Assessment
 from tests.observed import cluster, haop_toml, primary
 
 pytestmark = pytest.mark.quick

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.project import toml_text
+from haop.core.project import toml_text
 from haop.system.waiting import wait_until
 from tests.file_backup.application import APP_USER, add_application, described, fill, uploads, write
 from tests.protect.stack import DATA, HAOP, plain

@@ -25,8 +25,8 @@ from haop.system.waiting import wait_until
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.test_offsite import docker_bridge
 from tests.backup.test_sftp import new_key
-from tests.compose.stacks import docker
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
 from tests.file_backup.application import described, fill, write
 from tests.journeys import stores
 from tests.releases.versions import CHECKOUT

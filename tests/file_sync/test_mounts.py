@@ -16,6 +16,7 @@ from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.images import ServiceImage
 from haop.application.override import Override
 from haop.application.relocation import with_paths_in
+from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError, Refused
 from haop.file_sync import plan, survey
 from haop.file_sync.records import SYNCED_MOUNTS
@@ -26,7 +27,6 @@ from haop.follow.application import coverage, running_services
 from haop.follow.project_files import parse_spec
 from haop.model.application_report import Image, RunningService, ServicesReport
 from haop.monitoring.alerts import alert_of
-from haop.state.core.pairing import Stage
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(not shutil.which("docker"), reason="needs Docker Compose")]
 

@@ -7,12 +7,12 @@ from contextlib import contextmanager, suppress
 from ipaddress import ip_network
 from unittest.mock import patch
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
 from tests.conftest import require_compose
+from tests.core.compose import stacks
 from tests.journeys.owner import Shell
 
 # For a test that counts lost commits: each table that autovacuum analyses is one more, also a table of the catalog.

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import toml_text
 from haop.file_backup.jobs import cache_volume
-from haop.project import toml_text
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.failure_points import interrupt, suspended
 from tests.follow.pair import Machine, Pair, ssh_to_here
 

@@ -12,17 +12,17 @@ from haop.application import services, stopping
 from haop.application.records import STOPPED_APPLICATION
 from haop.clients.docker import other_project
 from haop.clients.docker.other_project import Container, stop_order
+from haop.core.state import declarations, directory
+from haop.core.state.record import Deleted
+from haop.core.state.records import pairing
+from haop.core.state.records.configuration import APPLIED
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import HaopError, Refused
 from haop.follow import promotion_plan, unpairing
 from haop.follow.application import lease
 from haop.follow.feature import FEATURE
 from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.follow.records import CONSENT_TO_START, Consent
-from haop.state import declarations, directory
-from haop.state.core import pairing
-from haop.state.core.configuration import APPLIED
-from haop.state.core.pairing import Pairing, Stage
-from haop.state.record import Deleted
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests.clock import FakeClock

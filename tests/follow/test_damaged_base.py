@@ -6,11 +6,11 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from haop.core.project import CONFIG, ENV, toml_text
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.follow import config_merge, peer_files
 from haop.follow.feature import FEATURE
-from haop.project import CONFIG, ENV, toml_text
-from haop.state.core import pairing
-from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from tests import support
 
 pytestmark = pytest.mark.quick

@@ -9,17 +9,17 @@ import pytest
 
 from haop.application.data_mounts import DataMount
 from haop.application.declared import DeclaredMount
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import find, load
 from haop.file_sync import containers, private_parents, sync_status, synced_mounts
 from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.file_sync.survey import Survey
 from haop.follow.application import readiness
-from haop.project import find, load
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
 from tests.conftest import require_compose
+from tests.core.compose import stacks
 from tests.file_sync.folders import rights
 from tests.follow.pair import ssh_to_here
 from tests.journeys.owner import Shell

@@ -5,13 +5,13 @@ import time
 import pytest
 
 from haop.clients.postgres import roles
+from haop.core.project import ENV, env_file, toml_text
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import PEER_FILES
 from haop.follow import findings, peer_files
-from haop.project import ENV, env_file, toml_text
-from haop.state.core import pairing
-from haop.state.core.pairing import PEER_FILES
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 
 pytestmark = pytest.mark.timeout(900)

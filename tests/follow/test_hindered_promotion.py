@@ -4,14 +4,14 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from haop.core.project import CONFIG, ENV, config_file, load, toml_text
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.follow import config_merge, hand_over, last_changes, peer_files, promotion, promotion_plan, running_promotion
 from haop.follow.hand_over import HandOver
 from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.application_report import FileSyncStatus
-from haop.project import CONFIG, ENV, config_file, load, toml_text
-from haop.state.core import pairing
-from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
 from haop.system.progress import NO_PROGRESS
 from tests import support
 

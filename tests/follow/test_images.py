@@ -9,15 +9,15 @@ import pytest
 
 from haop.application import images, services
 from haop.clients.docker.containers import Containers
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.follow import serving
 from haop.follow.application import reporting, running_services, service_images, stale_services, starting
 from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.application_report import RunningService, ServicesReport
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing, Stage
 from haop.system.progress import NO_PROGRESS
-from tests.compose.stacks import docker
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
 from tests.journeys.owner import Shell
 
 OWN = Pairing(stage=Stage.SOURCE, peer="first", term=1)

@@ -9,18 +9,18 @@ import pytest
 from haop.model.lsn import Lsn
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.failure_points import fail, interrupt
 from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 
 pytestmark = pytest.mark.timeout(1200)
 
 SET_UP = [
-    "before haop.state.core.pairing.write",
+    "before haop.core.state.records.pairing.write",
     "after haop.follow.project_files.write",
     "after create containers",
     "after let .* admit",
-    "before haop.engines.streaming.follower.wait_until",  # the clone has begun
+    "before haop.core.engines.streaming.follower.wait_until",  # the clone has begun
     "before wait for db1 to stream",
 ]
 HAND_OVER = [

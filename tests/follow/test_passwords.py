@@ -10,12 +10,12 @@ from haop.adoption import passwords as of_application
 from haop.adoption.records import AGREED_PASSWORDS
 from haop.clients.postgres import roles
 from haop.clients.postgres.accounts import Accounts
+from haop.core.project import CONFIG, ENV
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
+from haop.core.state.records.passwords import HELD_PASSWORDS
 from haop.follow import config_merge, passwords, peer_files, running_promotion
 from haop.follow.exchange import Exchange
-from haop.project import CONFIG, ENV
-from haop.state.core import pairing
-from haop.state.core.pairing import BASE_FILES, PEER_FILES, Pairing, Stage
-from haop.state.core.passwords import HELD_PASSWORDS
 
 pytestmark = pytest.mark.quick
 

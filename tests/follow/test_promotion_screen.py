@@ -6,10 +6,10 @@ import pytest
 import typer
 
 from haop.cli.output import follow, show
+from haop.core.operations.status import Assessment
 from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
-from haop.operations.status import Assessment
 from tests.observed import cluster, haop_toml, primary, standby
 
 pytestmark = pytest.mark.quick

@@ -7,12 +7,12 @@ import sys
 
 import pytest
 
+from haop.core.project import load, toml_text
 from haop.model.settings import FOLLOWER
-from haop.project import load, toml_text
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, with_repository
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.follow.pair import pair_in
 
 pytestmark = pytest.mark.timeout(900)

@@ -11,7 +11,7 @@ from haop.monitoring.snapshot import Sampler
 from haop.peer import channel
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.follow.pair import ONLY_OWN_COMMITS, pair_in
 
 pytestmark = pytest.mark.timeout(600)

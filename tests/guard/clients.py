@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import psycopg
 
 from haop.clients.postgres.connection import Login
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 from tests import support
 

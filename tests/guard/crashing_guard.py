@@ -7,13 +7,13 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from haop.cluster import Cluster
-from haop.engines.base import EventCallback, Promotion
-from haop.engines.streaming.guard_actions import StreamingGuardOperations
+from haop.core.cluster import Cluster
+from haop.core.engines.base import EventCallback, Promotion
+from haop.core.engines.streaming.guard_actions import StreamingGuardOperations
+from haop.core.project import load
 from haop.guard import process
 from haop.guard.loop import Guard
 from haop.model.service import Service
-from haop.project import load
 
 
 def die() -> None:

@@ -1,6 +1,6 @@
 """Read the guard's events from the audit trail."""
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.waiting import wait_until
 
 

@@ -8,11 +8,11 @@ import time
 
 import pytest
 
+from haop.core.operations import status
+from haop.core.project import claims, guard_hold, locks
 from haop.guard import feature
 from haop.model.service import State
 from haop.monitoring.alerts import alert_of
-from haop.operations import status
-from haop.project import claims, guard_hold, locks
 from tests import failure_points, support, terminal
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 
@@ -77,7 +77,7 @@ def test_node_that_up_removes_is_not_promoted(shop):
     before = config.read_text()
     config.write_text(re.sub(rf'\[\[nodes\]\].*\nname = "{removed}".*\nport.*\n', "", before))
     try:
-        with suspended(shop, "up", "before haop.project.applied.stage"):
+        with suspended(shop, "up", "before haop.core.project.applied.stage"):
             assert fail_over(shop) != removed
     finally:
         config.write_text(before)
@@ -94,7 +94,7 @@ def test_manual_failover_works_during_a_question(shop, haop):
     assert "another command has changed the cluster" in answered(shop, "down --volumes", answer, code=2)
 
 
-@pytest.mark.parametrize("point", ["after haop.operations.render.write", "before wait for every standby"])
+@pytest.mark.parametrize("point", ["after haop.core.operations.render.write", "before wait for every standby"])
 def test_failover_during_up(shop, point):
     with suspended(shop, "up", point) as command:
         new = fail_over(shop)
@@ -106,7 +106,7 @@ def test_failover_during_up(shop, point):
 @pytest.mark.parametrize(("side", "state"), [("before", State.RUNNING), ("after", State.STOPPED)])
 def test_standby_that_a_command_restarts_is_neither_promoted_nor_started(shop, side, state):
     standby = support.standby_of(shop)
-    with suspended(shop, f"restart {standby}", f"{side} haop.engines.streaming.restart.stop_cleanly") as command:
+    with suspended(shop, f"restart {standby}", f"{side} haop.core.engines.streaming.restart.stop_cleanly") as command:
         assert fail_over(shop) != standby
         time.sleep(3)  # the guard starts a stopped node after a second
         assert shop.runtime.state(standby).state is state

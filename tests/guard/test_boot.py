@@ -11,8 +11,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from haop.core.project import guard_hold
 from haop.guard import process, systemd
-from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.crontab import fake_crontab

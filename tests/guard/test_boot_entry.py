@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
+from haop.core.project import Project
 from haop.guard import boot, cron, systemd
-from haop.project import Project
 from tests.guard.crontab import fake_crontab
 from tests.observed import haop_toml
 

@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
 from haop.guard import process
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet

@@ -4,17 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from haop.engines.streaming import unconfirmed_standbys
+from haop.core.engines.streaming import unconfirmed_standbys
+from haop.core.operations import failover
+from haop.core.project import guard_hold
 from haop.errors import HaopError
 from haop.guard import process
 from haop.model.lsn import Lsn
-from haop.operations import failover
-from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
+from tests.core.postgres.test_salvage import damage
 from tests.guard.events import await_event
-from tests.postgres.test_salvage import damage
 
 
 def test_loss_by_a_reinstated_primary_stays_until_it_is_acknowledged(folder: Path, haop: Haop) -> None:

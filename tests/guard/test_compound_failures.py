@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import restart
+from haop.core.project import guard_hold, intent
 from haop.errors import NoPrimary
 from haop.guard import process
 from haop.model.service import Service, State
-from haop.operations import restart
-from haop.project import guard_hold, intent
 from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.clients import Clients, clients

@@ -12,9 +12,9 @@ import pytest
 
 import haop
 from haop.clients.postgres.binaries import installation
+from haop.core.operations import status
 from haop.guard import process
 from haop.guard.feature import FEATURE
-from haop.operations import status
 from haop.system.waiting import wait_until
 from tests import support
 from tests.support import Quiet

@@ -7,15 +7,15 @@ from collections.abc import Callable
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import guard_hold, losses
 from haop.errors import ConnectionFailed
 from haop.guard import process
 from haop.model.service import State
-from haop.operations import status
-from haop.project import guard_hold, losses
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events

@@ -1,8 +1,8 @@
 """The guard enforces fencing: it kills a server on a fenced data directory, even while paused."""
 
-from haop.cluster import Cluster
-from haop.operations import failover
-from haop.project import guard_hold
+from haop.core.cluster import Cluster
+from haop.core.operations import failover
+from haop.core.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
 from tests.guard.events import await_event

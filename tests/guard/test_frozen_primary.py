@@ -6,9 +6,9 @@ import time
 import psutil
 import pytest
 
-from haop.cluster import Cluster
-from haop.project import load
-from haop.runtimes.local import processes
+from haop.core.cluster import Cluster
+from haop.core.project import load
+from haop.core.runtimes.local import processes
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support

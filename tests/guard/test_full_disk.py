@@ -3,10 +3,10 @@
 import psycopg
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
 from haop.errors import HaopError
 from haop.guard import process
-from haop.operations.up import up
 from haop.system.waiting import wait_until
 from tests import support
 from tests.disks import fill, fill_folder, remove_filler, skip_reason, small_disks, small_project

@@ -9,15 +9,15 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from haop.core.operations import status
+from haop.core.state.records import pairing
 from haop.guard import failed_services
 from haop.model.service import State
-from haop.operations import status
-from haop.state.core import pairing
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, repository, take_backup, write
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.guard.conftest import await_primary
 from tests.guard.events import await_event
 

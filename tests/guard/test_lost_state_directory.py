@@ -4,11 +4,11 @@ import shutil
 
 import pytest
 
-from haop.project import guard_hold
-from haop.state.core import pairing
+from haop.core.project import guard_hold
+from haop.core.state.records import pairing
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.follow.pair import Machine, pair_in
 from tests.guard.conftest import await_healthy, await_primary
 

@@ -3,16 +3,16 @@
 import os
 import signal
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import guard_hold, losses
 from haop.guard import process
 from haop.model.lsn import Lsn
 from haop.model.server import Role
-from haop.project import guard_hold, losses
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
+from tests.core.postgres.test_salvage import damage
 from tests.guard.events import await_event, events
-from tests.postgres.test_salvage import damage
 from tests.soak import invariants
 
 

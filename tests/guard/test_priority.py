@@ -11,10 +11,10 @@ from pathlib import Path
 import psutil
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.guard import process
 from haop.guard.loop import Guard
-from haop.project import load
 from haop.system import priority
 from haop.system.waiting import wait_until
 from tests import support

@@ -8,17 +8,17 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import status
 from haop.django.connection import ClusterConnection
 from haop.django.outages import ConnectionDenied
 from haop.model.health import Health
-from haop.operations import status
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
+from tests.core.postgres.agreement import assert_all_agree
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
-from tests.postgres.agreement import assert_all_agree
 
 SPANISH = "es_ES.UTF-8"
 # Longer than the guard waits before it fails over from a primary that is unresponsive or refuses connections.

@@ -15,8 +15,11 @@ from typing import Any
 import pytest
 
 from haop.clients.postgres.connection import Unanswered
-from haop.cluster import Cluster
-from haop.engines.nodes import observe_servers
+from haop.core.cluster import Cluster
+from haop.core.engines.nodes import observe_servers
+from haop.core.operations import status
+from haop.core.operations.up import up
+from haop.core.project import guard_hold, intent
 from haop.errors import HaopError
 from haop.guard import process
 from haop.guard.actions import Actions
@@ -24,17 +27,14 @@ from haop.guard.decide import CleanUp, Decision, FailOver, decide
 from haop.guard.loop import Guard
 from haop.guard.probes import ProbeConnection, try_connect
 from haop.guard.problems import Problems
-from haop.operations import status
-from haop.operations.up import up
-from haop.project import guard_hold, intent
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop
+from tests.core.postgres.agreement import assert_all_agree
 from tests.guard.clients import clients
 from tests.guard.conftest import await_healthy, await_primary
 from tests.guard.events import events
-from tests.postgres.agreement import assert_all_agree
 from tests.support import Quiet
 
 

@@ -8,13 +8,13 @@ import time
 import psutil
 import pytest
 
+from haop.core.operations import status
+from haop.core.project import guard_hold
+from haop.core.state import directory
 from haop.guard import config, process
-from haop.operations import status
-from haop.project import guard_hold
-from haop.state import directory
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.guard.conftest import await_healthy, await_watching
 
 pytestmark = pytest.mark.runtimes("compose")

@@ -9,15 +9,15 @@ import pytest
 
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
-from haop.engines.streaming import unconfirmed_standbys
-from haop.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
+from haop.core.cluster import Cluster
+from haop.core.engines.streaming import unconfirmed_standbys
+from haop.core.engines.streaming.sync_standbys import DEGRADE_SECONDS, STEADY_SECONDS, SyncStandbys
+from haop.core.operations import status
+from haop.core.operations.up import up
+from haop.core.project import load
 from haop.errors import HaopError
 from haop.guard import process
 from haop.model.server import Role
-from haop.operations import status
-from haop.operations.up import up
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop

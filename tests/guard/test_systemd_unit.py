@@ -17,7 +17,7 @@ from typing import get_args
 import psutil
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import CommandFailed, HaopError, Refused
 from haop.guard import boot, process
 from haop.guard import systemd as unit

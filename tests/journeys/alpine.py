@@ -1,6 +1,6 @@
 """Miniflux's stack on Alpine, where the application has a role that is no superuser."""
 
-from tests.compose.stacks import build_test_image
+from tests.core.compose.stacks import build_test_image
 from tests.journeys.journey import COMPOSE_FILE
 from tests.journeys.machine import Machine
 

@@ -10,9 +10,9 @@ from haop.system.waiting import wait_until
 from tests import checkout, support
 from tests.applications.clients import FAILURES, Gitea
 from tests.applications.installation import HERE
-from tests.compose.stacks import docker
 from tests.conftest import require_hosts
-from tests.hosts import lab
+from tests.core.compose.stacks import docker
+from tests.core.hosts import lab
 from tests.journeys.account import BOOT, Account
 from tests.journeys.owner import Shell
 from tests.journeys.test_without_haop import images

@@ -4,14 +4,14 @@ import re
 import shutil
 from contextlib import contextmanager
 
+from haop.core.state import directory
 from haop.guard import config as guard
-from haop.state import directory
 from haop.system.waiting import wait_until
 from tests.applications.clients import Miniflux
 from tests.applications.installation import HERE
-from tests.compose.stacks import docker
 from tests.conftest import require_hosts
-from tests.hosts import lab
+from tests.core.compose.stacks import docker
+from tests.core.hosts import lab
 from tests.journeys.owner import DOCKERD, Shell
 from tests.journeys.test_without_haop import images
 from tests.monitoring.receiver import Receiver

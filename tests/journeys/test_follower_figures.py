@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from haop.project import load
+from haop.core.project import load
 from tests.journeys.owner import Shell
 from tests.journeys.site import COMPOSE_FILE, OLD, adopt, site_of, sql
 from tests.journeys.test_without_haop import IMAGE

@@ -11,7 +11,7 @@ from haop.system.waiting import wait_until
 from tests.applications.clients import Miniflux
 from tests.applications.installation import HERE
 from tests.conftest import require_hosts
-from tests.hosts import lab
+from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.site import COMPOSE_FILE, sql

@@ -8,12 +8,12 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
+from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
 from haop.system.waiting import wait_until
 from tests import support
 from tests.applications.writers import writing
 from tests.conftest import require_hosts
-from tests.hosts.support import image
+from tests.core.hosts.support import image
 from tests.journeys.owner import Shell
 from tests.journeys.site import ALERT_SECONDS, COMPOSE_FILE, OLD, adopt, site_of, sql
 from tests.journeys.test_without_haop import IMAGE

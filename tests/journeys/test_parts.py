@@ -16,14 +16,14 @@ from typing import NamedTuple
 import pytest
 
 from haop.clients.docker.images import name_of
-from haop.engines.patroni.services import PROXY_IMAGE
+from haop.core.engines.patroni.services import PROXY_IMAGE
+from haop.core.state import directory
 from haop.errors import DeadlineExceeded
 from haop.guard import config as guard
-from haop.state import directory
 from haop.system.waiting import wait_until
-from tests.compose.stacks import build_test_image, docker
-from tests.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
-from tests.hosts import lab
+from tests.core.compose.stacks import build_test_image, docker
+from tests.core.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
+from tests.core.hosts import lab
 from tests.journeys.owner import DOCKERD, Shell
 from tests.monitoring.receiver import Receiver
 

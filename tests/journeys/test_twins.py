@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from haop.adoption.service_keys import KEYS, KeyHandling
-from tests.compose.stacks import docker
 from tests.conftest import require_bindir, require_compose
+from tests.core.compose.stacks import docker
 from tests.journeys.twins import actions, histories, routines, stack
 from tests.journeys.twins.differences import Difference, ProtectedDifference
 from tests.tiers.versions import NEWEST

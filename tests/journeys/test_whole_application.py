@@ -10,9 +10,9 @@ import pytest
 
 from haop.system.waiting import wait_until
 from tests.applications.clients import PASSWORD
-from tests.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
 from tests.conftest import require_hosts
-from tests.hosts import lab
+from tests.core.compose.test_current_engine import REGISTRY, UNPACKED, require_engine
+from tests.core.hosts import lab
 from tests.journeys import stores
 from tests.journeys.account import BOOT, Account
 from tests.journeys.forge import CLUSTER, COMPOSE_FILE, Forge, build_gitea, sql

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 
+from haop.core.state import directory
 from haop.guard import config as guard
-from haop.state import directory
 from haop.system.clock import current_moment
 from haop.system.files import built_image_tag, shipped
 from haop.system.waiting import wait_until
 from tests.applications.clients import PASSWORD, Miniflux
 from tests.applications.installation import HERE
 from tests.applications.writers import writing
-from tests.compose.stacks import docker
 from tests.conftest import require_hosts
-from tests.hosts import lab
+from tests.core.compose.stacks import docker
+from tests.core.hosts import lab
 from tests.journeys.owner import DOCKERD, Shell
 from tests.monitoring.receiver import Receiver
 

@@ -11,9 +11,9 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from haop.clients.postgres.binaries import installation
+from haop.core.operations import status
+from haop.core.runtimes.local import preflight
 from haop.errors import HaopError
-from haop.operations import status
-from haop.runtimes.local import preflight
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.project import load
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from tests import support
 from tests.conftest import require
 from tests.logical.support import (

@@ -3,7 +3,7 @@
 import pytest
 
 from haop.backup.request import WRITABLE
-from haop.project import toml_text
+from haop.core.project import toml_text
 from tests import support
 from tests.lost_machine.machines import lost_stack, restore
 

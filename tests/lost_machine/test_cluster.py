@@ -8,9 +8,9 @@ import pytest
 
 from haop.backup import repository
 from haop.backup.repository import parse_lineages
-from haop.cluster import Cluster
-from haop.operations import up
-from haop.project import env_file, load, load_folder, toml_text
+from haop.core.cluster import Cluster
+from haop.core.operations import up
+from haop.core.project import env_file, load, load_folder, toml_text
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import archived, cleaned_up, rows, take_backup, write

@@ -13,11 +13,11 @@ from typing import Any
 import psutil
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import load_folder
+from haop.core.runtimes.local.processes import port_holder
 from haop.monitoring.config import Monitoring
-from haop.operations.up import up
-from haop.project import load_folder
-from haop.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import REQUIRED, require_compose

@@ -18,12 +18,12 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import guard_hold, losses
+from haop.core.state.records.failover import Loss
 from haop.drills import alerts as drills
 from haop.errors import DeadlineExceeded
 from haop.monitoring import channel
-from haop.project import guard_hold, losses
-from haop.state.core.failover import Loss
 from haop.system.clock import scaled
 from haop.system.waiting import repeat_in_background, wait_until
 from tests import support
@@ -33,7 +33,7 @@ from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import monitored
 
 ROOT = Path(__file__).parents[2]
-LIMITS = "cluster/limits.py"
+LIMITS = "core/cluster/limits.py"
 # A healthy cluster stays below these.
 SOONER = {
     "monitoring/alerts.py": {"_MINUTE": "4"},
@@ -49,7 +49,7 @@ EXCEEDED = {
         "ID_AGE, ID_DANGER_AGE": "1, 10**9",
         "CERTIFICATE_SOON, CERTIFICATE_DANGER": "timedelta(days=10**4), timedelta(days=3)",
     },
-    "cluster/trends.py": {"_RATE_MIN_SECONDS, _RATE_STALE_SECONDS": "30, 300", "_RATE_WINDOWS_SECONDS": "(70,)"},
+    "core/cluster/trends.py": {"_RATE_MIN_SECONDS, _RATE_STALE_SECONDS": "30, 300", "_RATE_WINDOWS_SECONDS": "(70,)"},
     "backup/feature.py": {"_MAX_BACKUP_AGE": "timedelta(0)", "_MAX_ARCHIVE_DELAY": "timedelta(days=-1)"},
 }
 

@@ -16,11 +16,11 @@ import pytest
 import requests
 from apprise.plugins.telegram import NotifyTelegram
 
+from haop.core.project import Event
 from haop.monitoring import delivery, delivery_process
 from haop.monitoring.messages import Message
 from haop.monitoring.notifier import Notifier
 from haop.monitoring.observation import Observation
-from haop.project import Event
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK, TIME_SCALE
 from haop.system.waiting import wait_until

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.monitoring.receiver import Receiver

@@ -11,7 +11,7 @@ import pytest
 from haop.clients.docker.examination import parse_data_directory
 from haop.clients.postgres import examine
 from haop.clients.postgres.connection import query
-from haop.cluster import hazards
+from haop.core.cluster import hazards
 from haop.errors import ConnectionFailed
 from haop.model.config.spec import Durability
 from haop.monitoring.alerts import OTHER, alert_of

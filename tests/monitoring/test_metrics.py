@@ -13,13 +13,13 @@ from unittest.mock import patch
 import psycopg
 from prometheus_client.parser import text_string_to_metric_families
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.errors import DeadlineExceeded
 from haop.monitoring.metrics import METRICS, ROWS
 from haop.monitoring.pages import Pages
 from haop.monitoring.snapshot import Sampler
-from haop.operations.up import up
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, take_backup

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import load
 from haop.guard import process
-from haop.operations.up import up
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop

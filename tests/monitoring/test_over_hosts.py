@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import DeadlineExceeded
 from haop.monitoring.metrics import METRICS
 from haop.system.waiting import wait_until

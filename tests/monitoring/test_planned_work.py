@@ -11,6 +11,11 @@ import pytest
 from haop.backup import gaps, repository
 from haop.backup.feature import _without_stale_times
 from haop.backup.repository import ArchiveGap
+from haop.core.operations.status import Assessment
+from haop.core.project import guard_hold, locks, planned_work
+from haop.core.project.planned_work import PROMOTE, STACK_STOPPED
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import CONTACT, Contact, Divergence, Pairing, Position, Report, Stage
 from haop.errors import ConnectionFailed
 from haop.follow import announcement, findings
 from haop.follow.config import Link
@@ -18,11 +23,6 @@ from haop.model.health import Health
 from haop.monitoring import container, expected, messages, planned_stop
 from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.snapshot import SlowMetrics, Snapshot
-from haop.operations.status import Assessment
-from haop.project import guard_hold, locks, planned_work
-from haop.project.planned_work import PROMOTE, STACK_STOPPED
-from haop.state.core import pairing
-from haop.state.core.pairing import CONTACT, Contact, Divergence, Pairing, Position, Report, Stage
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support

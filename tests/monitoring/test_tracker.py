@@ -7,11 +7,11 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from haop.core.project import Event
 from haop.model.finding import Finding, Severity
 from haop.monitoring.alerts import ALERTS, alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import DRILL_ACTION, Tracker
-from haop.project import Event
 
 pytestmark = pytest.mark.quick
 

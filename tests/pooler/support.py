@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
-from haop.cluster import Cluster
 from haop.connect import dsn
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.pooler import feature as pooler
-from haop.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
 from tests.conftest import REQUIRED
+from tests.core.compose import stacks
 
 
 @dataclass

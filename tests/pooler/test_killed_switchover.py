@@ -6,10 +6,10 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from haop.cluster import Cluster
-from haop.operations.up import up
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.project import guard_hold
 from haop.pooler.config import Pooler
-from haop.project import guard_hold
 from haop.system.waiting import wait_until
 from tests import support
 from tests.failure_points import suspended
@@ -74,7 +74,7 @@ def pgbouncer(shop: Cluster) -> psutil.Process:
 def switch_and_kill(shop, victim):
     """Suspend the switchover command, and kill the victim meanwhile."""
     with suspended(
-        ("-C", shop.project.root, "switchover", "--yes"), "before haop.engines.streaming.members.Members.promote"
+        ("-C", shop.project.root, "switchover", "--yes"), "before haop.core.engines.streaming.members.Members.promote"
     ) as moving:
         if victim == "pooler":
             shop.runtime.kill(Pooler.name)

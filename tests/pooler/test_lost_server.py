@@ -5,8 +5,8 @@ import select
 import pytest
 from psycopg.pq import ExecStatus
 
-from haop.engines.base import ignore_event
-from haop.operations import failover
+from haop.core.engines.base import ignore_event
+from haop.core.operations import failover
 from haop.system.waiting import wait_until
 from tests import support
 from tests.pooler.support import answers, connect, pooled, pooler_dsn

@@ -10,14 +10,14 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import rejoin, switchover
+from haop.core.operations.up import up
+from haop.core.project import load_folder
 from haop.errors import Refused
 from haop.model.config.table import SpecError, Table
-from haop.operations import rejoin, switchover
-from haop.operations.up import up
 from haop.pooler.config import Pooler
 from haop.pooler.feature import RunningPooler
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.pooler.support import answers, await_writes, clients, connect, pooled, pooler_dsn

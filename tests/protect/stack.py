@@ -8,7 +8,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from haop.project.identity import state_directory_of
+from haop.core.project.identity import state_directory_of
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import require_compose

@@ -10,8 +10,8 @@ import pytest
 from dotenv import dotenv_values
 
 from haop.clients.postgres.roles import password_matches
-from haop.cluster import Cluster
-from haop.project import load
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from tests import support
 from tests.cli.test_watch import Terminal
 from tests.protect.stack import DATA, plain

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from tests.compose.stacks import build_test_image
 from tests.conftest import require_image
+from tests.core.compose.stacks import build_test_image
 from tests.protect.stack import DATA, plain
 
 pytestmark = pytest.mark.timeout(600)

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from haop.project import load
+from haop.core.project import load
 from haop.protect import swap
 from haop.protect.records import SWAP
 from haop.system.waiting import wait_until

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from haop.system.waiting import wait_until
-from tests.compose.stacks import docker
 from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
 from tests.monitoring.receiver import Receiver
 from tests.protect.stack import protected
 

@@ -41,6 +41,10 @@ from haop.cli.output import (
     show,
 )
 from haop.cli.output.store_setup import with_plan, with_result
+from haop.core.operations.init import Protection
+from haop.core.project import Event
+from haop.core.state.records.operations import Intent
+from haop.core.state.records.pairing import Contact, Report, Stage
 from haop.doctor.examination import Examination
 from haop.doctor.gather_hosts import Rules
 from haop.drills import measure
@@ -58,12 +62,8 @@ from haop.model.finding import Finding, Severity
 from haop.model.service import ServiceState, State
 from haop.move.plan import MovePlan
 from haop.move.request import MoveOutcome
-from haop.operations.init import Protection
-from haop.project import Event
 from haop.report import archive
 from haop.report.parts import Part
-from haop.state.core.operations import Intent
-from haop.state.core.pairing import Contact, Report, Stage
 from haop.upgrade import major, minor, rehearsal
 from tests import support
 from tests.cli import test_changes, test_widths

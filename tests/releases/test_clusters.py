@@ -7,21 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.guard import process
-from haop.project import load
 from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import snapshots, support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived, cleaned_up, second_project, time_between_commits
 from tests.backup.test_offsite import sync_offsite
-from tests.compose import stacks
-from tests.compose.application import Stack
-from tests.compose.stacks import docker
-from tests.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.conftest import REQUIRED
 from tests.copies import assert_refused, copy_of
+from tests.core.compose import stacks
+from tests.core.compose.application import Stack
+from tests.core.compose.stacks import docker
+from tests.core.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.guard.conftest import await_watching
 from tests.releases.versions import (
     CURRENT,

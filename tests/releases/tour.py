@@ -5,11 +5,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from haop.cluster import Cluster
-from haop.project import load
+from haop.core.cluster import Cluster
+from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose.stacks import docker, try_docker
+from tests.core.compose.stacks import docker, try_docker
 from tests.monitoring.receiver import Receiver
 from tests.monitoring.support import docker_bridge_address
 from tests.releases.versions import CURRENT, FIRST, Version, append, baseline_exit_code, project_of, start

@@ -16,8 +16,8 @@ import pytest
 from typer.testing import CliRunner
 
 from haop.cli.app import app
-from haop.cluster import Cluster
-from haop.project import load, load_folder
+from haop.core.cluster import Cluster
+from haop.core.project import load, load_folder
 from tests import checkout, support
 from tests.conftest import REQUIRED
 from tests.findings import backup_disk

@@ -8,10 +8,10 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load_folder
 from haop.errors import HaopError
 from haop.guard import process, service
-from haop.project import load_folder
 from haop.system.waiting import wait_until
 from tests import support
 from tests.report import forms, leaks, problems, report

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from haop.runtimes.compose.spare_ports import FIRST_PORT
+from haop.core.runtimes.compose.spare_ports import FIRST_PORT
 from tests.server.owner import ADOPT, CLUSTER, CONFIG, eventually
 
 pytestmark = pytest.mark.timeout(1800)
@@ -39,7 +39,7 @@ def test_failover(owner):
 
     # Only a command has failure points. The guard is back after the boot, and finds what its own failover would leave.
     owner.run(f"docker pause {CLUSTER}-guard-1 && docker kill {CLUSTER}-db1-1")
-    owner.cut_power_during("haop failover --yes", "before haop.engines.streaming.members.Members.promote")
+    owner.cut_power_during("haop failover --yes", "before haop.core.engines.streaming.members.Members.promote")
     owner.check()
     assert owner.primary() == "db2"
 

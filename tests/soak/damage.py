@@ -4,12 +4,12 @@ import os
 import signal
 from collections.abc import Callable
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.local.runtime import LocalRuntime
 from haop.model.lsn import Lsn
-from haop.runtimes.local.runtime import LocalRuntime
 from haop.system.waiting import wait_until
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 
 _PAGE = 8192
 _SENDERS = "SELECT pid FROM pg_stat_replication WHERE application_name LIKE '{}'"

@@ -11,8 +11,8 @@ from pathlib import Path
 from haop.model.config.hosts import PACES
 from haop.model.config.sections import image_layout
 from haop.system.programs import run
-from tests.hosts.lab import Host
-from tests.hosts.site import Site
+from tests.core.hosts.lab import Host
+from tests.core.hosts.site import Site
 from tests.soak.histories import History, Kind
 from tests.soak.stage import End, Fault, Stage
 

@@ -10,13 +10,13 @@ from pathlib import Path, PurePosixPath
 
 import psycopg
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.up import up
+from haop.core.runtimes.local.runtime import LocalRuntime
 from haop.errors import HaopError
 from haop.guard import process
-from haop.operations.up import up
-from haop.runtimes.local.runtime import LocalRuntime
 from tests import support
-from tests.compose import stacks
+from tests.core.compose import stacks
 from tests.disks import fill, remove_filler, small_disks
 from tests.soak import damage, steps
 from tests.soak.client import TimeoutConnection

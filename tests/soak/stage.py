@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 import psycopg
 
 from haop.clients.postgres.connection import Login, connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from tests import support
 from tests.soak import steps

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.runtimes import fence_marker
+from haop.core.runtimes import fence_marker
 from tests.soak.histories import Step
 
 

@@ -5,8 +5,8 @@ from functools import partial
 
 import pytest
 
-from tests.hosts.lab import Host
-from tests.hosts.site import machines
+from tests.core.hosts.lab import Host
+from tests.core.hosts.site import machines
 from tests.soak import hosts, soak
 from tests.soak.histories import History
 

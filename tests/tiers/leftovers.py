@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from haop.state import directory
+from haop.core.state import directory
 from tests.server import kernel
 
 # Of support.folder, lab.hosts and server_from, with the id of their process.

@@ -9,12 +9,12 @@ from haop.adoption import memory, plan
 from haop.application import markers, override_file, override_text
 from haop.cli.output import adopt as results
 from haop.clients.docker.engine import address_pool_hint
-from haop.cluster import busy_clients
+from haop.core.cluster import busy_clients
+from haop.core.operations.init import write_project
+from haop.core.project import CONFIG, load, toml_text
+from haop.core.runtimes.compose import preflight, spare_ports
 from haop.errors import HaopError, Refused
 from haop.file_sync import compose_files
-from haop.operations.init import write_project
-from haop.project import CONFIG, load, toml_text
-from haop.runtimes.compose import preflight, spare_ports
 from tests.unit.test_adoption import OLD, SERVER
 from tests.unit.test_adoption_screens import NAME, adoption
 from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, spec, written

@@ -26,11 +26,11 @@ from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.cli.output import adopt as results
 from haop.clients.postgres.roles import password_matches, verifier
+from haop.core.operations.init import Protection
+from haop.core.project import env_file, rendering
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
-from haop.operations.init import Protection
-from haop.project import env_file, rendering
 
 OLD = OldContainer(
     id="1",

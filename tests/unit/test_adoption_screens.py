@@ -14,14 +14,14 @@ from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.cli.output import adopt as results
 from haop.cli.output.cluster import connection_lines
+from haop.core.operations.init import Protection, write_project
+from haop.core.operations.status import Assessment
+from haop.core.project import load
 from haop.errors import HaopError
 from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.wrapping import wrap
-from haop.operations.init import Protection, write_project
-from haop.operations.status import Assessment
-from haop.project import load
 from tests.unit.test_adoption import OLD, SERVER
 
 STACK = "customer-portal-production-europe"

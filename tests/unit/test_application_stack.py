@@ -5,13 +5,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.cluster import adopted_volume
+from haop.core.cluster import adopted_volume
+from haop.core.project import load, toml_text
+from haop.core.state.records import pairing, replacement
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.guard import application_stack
 from haop.guard.records import STOPPED_WITH_STACK
 from haop.model.service import ServiceState, State
-from haop.project import load, toml_text
-from haop.state.core import pairing, replacement
-from haop.state.core.pairing import Pairing, Stage
 from tests import support
 
 BUILT = "haop-adopted-shop:0123456789ab"

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from haop.core.operations import logs
+from haop.core.project import Event, Project
+from haop.core.state import event_log
+from haop.core.state.records.operations import EVENTS
 from haop.model.config.spec import ClusterSpec
-from haop.operations import logs
-from haop.project import Event, Project
-from haop.state import event_log
-from haop.state.core.operations import EVENTS
 from tests.support import bytes_read
 
 _START = datetime(2026, 1, 1, tzinfo=UTC)

@@ -22,14 +22,14 @@ from haop.backup.from_backup import Origin
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Lineage, Repository, active_lineages, parse, parse_health
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.init import InitOptions, initialise
+from haop.core.project import load
+from haop.core.state.records import pairing
 from haop.errors import HaopError, Refused
 from haop.model.finding import Severity
 from haop.model.lsn import Lsn
 from haop.model.service import State
-from haop.operations.init import InitOptions, initialise
-from haop.project import load
-from haop.state.core import pairing
 
 NOW = datetime(2026, 12, 21, 12, tzinfo=UTC)
 SIZE = 2**24

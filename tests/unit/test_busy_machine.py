@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.engines import nodes
-from haop.engines.patroni import roles
-from haop.engines.patroni.control import NoCandidate
+from haop.core.engines import nodes
+from haop.core.engines.patroni import roles
+from haop.core.engines.patroni.control import NoCandidate
 from haop.errors import Refused
 from haop.model.status import NoAnswer
 from tests.observed import cluster, primary, standby, stopped, unreachable

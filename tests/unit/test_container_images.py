@@ -8,11 +8,11 @@ from docker.errors import NotFound
 
 from haop.clients.docker import definitions, images
 from haop.clients.docker.containers import Containers
+from haop.core.runtimes.compose import state_volume
+from haop.core.runtimes.compose.runtime import ComposeRuntime
+from haop.core.runtimes.compose.stack import ContainerCreator
 from haop.errors import HaopError
 from haop.model.service import State
-from haop.runtimes.compose import state_volume
-from haop.runtimes.compose.runtime import ComposeRuntime
-from haop.runtimes.compose.stack import ContainerCreator
 
 
 def engine_with(known):

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from haop.agent.votes import Term, Vote
-from haop.engines.patroni import cuts
-from haop.engines.patroni.survey import EtcdKeys
+from haop.core.engines.patroni import cuts
+from haop.core.engines.patroni.survey import EtcdKeys
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Severity
 from tests.unit.test_hosts import document

@@ -13,9 +13,9 @@ import requests
 
 from haop.clients.docker.files import ContainerFiles, VolumeCache
 from haop.clients.docker.host_volume import DirectAccessError
+from haop.core.runtimes import kept_wal
+from haop.core.runtimes.compose.fence import ContainerFence
 from haop.errors import HaopError
-from haop.runtimes import kept_wal
-from haop.runtimes.compose.fence import ContainerFence
 
 PATH = PurePosixPath("/volume/file")
 SEGMENT = bytes(2**18)

@@ -9,8 +9,8 @@ from docker.errors import NotFound
 from haop.adoption.container import OldContainerClient
 from haop.clients.docker import selinux, volumes
 from haop.clients.docker.containers import Containers
+from haop.core.runtimes.compose import preflight
 from haop.errors import HaopError
-from haop.runtimes.compose import preflight
 from tests import support
 
 PORT = support.free_ports(1)

@@ -14,6 +14,8 @@ from rich.console import Console
 from haop.backup.config import Archive
 from haop.cli.output import doctor, show
 from haop.clients.postgres.connection import error_summary
+from haop.core.operations.status import Assessment
+from haop.core.project import Project, Secrets
 from haop.doctor import fixes
 from haop.doctor.check import CheckOutcome, Diagnosis
 from haop.doctor.checks.cluster import CLUSTER
@@ -38,8 +40,6 @@ from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.model.service import DiskFacts
 from haop.model.settings import PendingSetting
-from haop.operations.status import Assessment
-from haop.project import Project, Secrets
 from haop.system.clock import SYSTEM_CLOCK
 from haop.web.config import Passwords, Redis, Web
 from tests.observed import cluster, finding_codes, haop_toml, primary, slot, standby, unreachable
@@ -537,12 +537,12 @@ def test_a_finding_of_status_is_shown_on_a_runtime_that_has_no_check_for_it() ->
 
 def test_every_finding_of_status_has_its_check() -> None:
     status = (
-        "project/unfinished.py",
+        "core/project/unfinished.py",
         "upgrade/unfinished.py",
         "adoption/findings.py",
         "adoption/unfinished.py",
         "drift/findings.py",
-        "operations/desired_configuration.py",
+        "core/operations/desired_configuration.py",
         "follow/application/coverage.py",
         "file_backup/findings.py",
         "backup/gaps.py",
@@ -554,20 +554,20 @@ def test_every_finding_of_status_has_its_check() -> None:
         "model/finding.py",
         "model/container_health.py",
         "protect/engine.py",
-        "project/losses.py",
-        "cluster/access.py",
-        "cluster/disks.py",
-        "cluster/limits.py",
-        "cluster/missing_resources.py",
-        "operations/lost_state_directory.py",
+        "core/project/losses.py",
+        "core/cluster/access.py",
+        "core/cluster/disks.py",
+        "core/cluster/limits.py",
+        "core/cluster/missing_resources.py",
+        "core/operations/lost_state_directory.py",
         "drift/lost_mounts.py",
         "endpoint/findings.py",
-        "engines/patroni/cuts.py",
+        "core/engines/patroni/cuts.py",
         "logical/findings.py",
-        "engines/patroni/lag.py",
+        "core/engines/patroni/lag.py",
     )
     status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))
-    raised = finding_codes("engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
+    raised = finding_codes("core/engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
     assert len(raised) > 20
     assert raised - {"restart-needed", "pooler-prepared-statements", "disk-short", "certificate-ends"} == {
         check.code for check in CLUSTER

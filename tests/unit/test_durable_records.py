@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from haop.operations import render
-from haop.runtimes.local import logs
-from haop.state import event_log
-from haop.state.core.operations import EVENTS
-from haop.state.record import Record
+from haop.core.operations import render
+from haop.core.runtimes.local import logs
+from haop.core.state import event_log
+from haop.core.state.record import Record
+from haop.core.state.records.operations import EVENTS
 from haop.system import state_file
 from tests import support
 

@@ -7,7 +7,7 @@ import re
 import pytest
 from dotenv import dotenv_values
 
-from haop.project import env_file
+from haop.core.project import env_file
 
 SEEDS = range(60)
 KEYS = ("A", "AB", "B", "C", "D")

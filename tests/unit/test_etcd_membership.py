@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.engines.patroni.etcd_members import Member, changes
+from haop.core.engines.patroni.etcd_members import Member, changes
 from haop.errors import Refused
 
 H1, H2, H3, H4, H5 = (Member(str(n), f"h{n}", f"https://10.0.0.{n}:2380") for n in range(1, 6))

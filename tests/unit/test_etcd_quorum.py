@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.engines.patroni import etcd_quorum
-from haop.engines.patroni.etcd_members import Member
+from haop.core.engines.patroni import etcd_quorum
+from haop.core.engines.patroni.etcd_members import Member
 from haop.errors import Refused
 from haop.system.progress import NO_PROGRESS
 

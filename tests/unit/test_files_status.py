@@ -7,6 +7,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Contact, Pairing, Position, Report, Stage
 from haop.file_sync import sync_status
 from haop.follow import findings
 from haop.follow.config import SETTINGS
@@ -17,8 +19,6 @@ from haop.monitoring.alerts import alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
 from haop.peer import channel
-from haop.state.core import pairing
-from haop.state.core.pairing import Contact, Pairing, Position, Report, Stage
 
 NOW = 10_000
 FRESH = FileSyncStatus(term=1, since=0, copied_at=NOW - 30, source_time=86400)

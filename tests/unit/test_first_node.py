@@ -5,7 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from haop.engines.patroni.survey import DataDirectory, EtcdKeys, LastLeader, may_start, most_advanced, still_abandoned
+from haop.core.engines.patroni.survey import (
+    DataDirectory,
+    EtcdKeys,
+    LastLeader,
+    may_start,
+    most_advanced,
+    still_abandoned,
+)
 from haop.errors import Refused
 from haop.model.history import History
 from haop.model.lsn import Lsn

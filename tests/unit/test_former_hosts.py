@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from haop.clients.docker import placeholder_containers
-from haop.runtimes.hosts import deployment, ssh
+from haop.core.runtimes.hosts import deployment, ssh
 
 pytestmark = pytest.mark.quick
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.operations import logs
-from haop.project import guard_exit
+from haop.core.operations import logs
+from haop.core.project import guard_exit
 
 
 @pytest.mark.parametrize(("at", "listed"), [(99, True), (101, False), (106, True)])

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from haop.core.project import guard_hold
+from haop.core.state.records.failover import PAUSE_DOWN, PAUSE_REPLACING, PAUSE_STOPPED
 from haop.guard import stops
 from haop.model.service import ServiceState, State
-from haop.project import guard_hold
-from haop.state.core.failover import PAUSE_DOWN, PAUSE_REPLACING, PAUSE_STOPPED
 
 
 class SlowDocker:

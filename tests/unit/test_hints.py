@@ -86,7 +86,7 @@ def test_undeclared_hint_is_found(source):
 
 def test_hints_and_messages_are_not_searched(sources):
     found = [node.scopes[-1].path for node in sources.nodes if any(each.endswith(TEXTS) for each in searched(node))]
-    assert sorted(found) == ["cluster/disks.py", "monitoring/messages.py"], "haop/model/hint.py explains these two"
+    assert sorted(found) == ["core/cluster/disks.py", "monitoring/messages.py"], "haop/model/hint.py explains these two"
 
 
 def test_json_has_only_the_text():

@@ -5,16 +5,16 @@ import tomllib
 
 import pytest
 
+from haop.core.operations.init import InitOptions, specification
+from haop.core.project import rendering
+from haop.core.runtimes.compose.preflight import obstacle
+from haop.core.runtimes.hosts.ssh import is_direct
+from haop.core.runtimes.hosts.stack import require_not_older
 from haop.doctor import gather_hosts
 from haop.errors import Refused
 from haop.model import admission
 from haop.model.admission import Entry
 from haop.model.config.spec import ClusterSpec
-from haop.operations.init import InitOptions, specification
-from haop.project import rendering
-from haop.runtimes.compose.preflight import obstacle
-from haop.runtimes.hosts.ssh import is_direct
-from haop.runtimes.hosts.stack import require_not_older
 from tests.unit.test_hosts import changed, document
 
 HOSTS = ("10.0.0.1/32", "10.0.0.2/32", "10.0.0.3/32")

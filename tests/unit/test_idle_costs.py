@@ -16,15 +16,15 @@ from cryptography import x509
 from haop.clients.docker import examination
 from haop.clients.docker.host_volume import HostVolume
 from haop.clients.postgres.connection import Unanswered
-from haop.cluster.certificate_expiry import not_after
-from haop.engines.streaming import members
+from haop.core.cluster.certificate_expiry import not_after
+from haop.core.engines.streaming import members
+from haop.core.project import certificates
 from haop.errors import HaopError
 from haop.guard import probes
 from haop.guard.observations import ClientAccepted, Miss
 from haop.guard.problems import Problems
 from haop.model.config.endpoint import ProxySpec
 from haop.model.status import NoAnswer
-from haop.project import certificates
 from haop.system import package
 from haop.system.files import shipped
 from tests.observed import haop_toml
@@ -34,8 +34,8 @@ def test_guard_samples_certificates_without_large_libraries():
     program = """
 import sys
 from unittest.mock import MagicMock
-import haop.cli.guard_process, haop.runtimes.compose.runtime
-from haop.cluster import certificate_expiry
+import haop.cli.guard_process, haop.core.runtimes.compose.runtime
+from haop.core.cluster import certificate_expiry
 certificate_expiry.examine(MagicMock())
 print(sorted(sys.modules.keys() & {"cryptography", "jinja2", "rich", "typer"}))
 """

@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from haop.clients.docker import libpq
-from haop.cluster import Cluster
-from haop.operations.init import InitOptions, initialise
-from haop.project.loading import load
+from haop.core.cluster import Cluster
+from haop.core.operations.init import InitOptions, initialise
+from haop.core.project.loading import load
 from haop.system.files import shipped
 
 IMAGE = "postgis/postgis:18-3.6"

@@ -5,7 +5,7 @@ from typing import get_args
 
 import pytest
 
-from haop.cluster import stopped_services
+from haop.core.cluster import stopped_services
 from haop.model import catalogue
 from haop.model.catalogue import inhibition
 from haop.model.config.deployment import COMPOSE

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from haop.engines.patroni import lag
-from haop.engines.patroni.survey import EtcdKeys
+from haop.core.engines.patroni import lag
+from haop.core.engines.patroni.survey import EtcdKeys
 from tests.observed import cluster, primary, standby, stopped
 
 KEYS = {"config": json.dumps({"maximum_lag_on_failover": 100}), "status": json.dumps({"optime": 500})}

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.core.runtimes.local import logs
 from haop.errors import HaopError
 from haop.model.service import LogLine
-from haop.runtimes.local import logs
 from haop.system import private_files
 from haop.system.privileges import RunAs
 from tests.support import bytes_read

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.project import losses
-from haop.state.core.failover import OPEN_LOSSES, Loss
+from haop.core.project import losses
+from haop.core.state.records.failover import OPEN_LOSSES, Loss
 
 
 @pytest.mark.parametrize(

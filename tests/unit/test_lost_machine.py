@@ -8,12 +8,12 @@ import pytest
 import yaml
 
 from haop.application.compose_project import ComposeProject
+from haop.core.operations.other_machine import parse_spec
+from haop.core.project import applied
 from haop.errors import Refused
 from haop.lost_machine import application, compose_files, machine
 from haop.lost_machine.stored import StoredProject
 from haop.model.config.sizing import Machine
-from haop.operations.other_machine import parse_spec
-from haop.project import applied
 from tests import support
 
 CONFIG = """
@@ -31,7 +31,7 @@ shared_buffers = "1GB"
 
 
 def adapted(monkeypatch, root, more="", memory=8, port=None):
-    monkeypatch.setattr("haop.operations.sizing.measure", lambda *_: Machine(memory * 2**30, None))
+    monkeypatch.setattr("haop.core.operations.sizing.measure", lambda *_: Machine(memory * 2**30, None))
     port = port or support.free_ports(2)
     config, lines = machine.adapted(CONFIG.format(port, port + 1) + more, root)
     return parse_spec(config), [line.split()[0] for line in lines]

@@ -1,8 +1,8 @@
 """The lock of `haop up --from-backup`, in a folder that was copied whole from a lost machine."""
 
-from haop.cluster import command_lock
-from haop.project import guard_hold
-from haop.state import directory
+from haop.core.cluster import command_lock
+from haop.core.project import guard_hold
+from haop.core.state import directory
 from tests import support
 
 

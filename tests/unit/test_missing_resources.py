@@ -5,13 +5,13 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from haop.cluster import adopted_volume
-from haop.cluster.missing_resources import explained
+from haop.core.cluster import adopted_volume
+from haop.core.cluster.missing_resources import explained
+from haop.core.project import find
 from haop.errors import Refused
 from haop.model.docker_resource import DockerResource, Kind
 from haop.model.finding import Finding, Severity
 from haop.model.service import ServiceState, State
-from haop.project import find
 
 SPEC = SimpleNamespace(
     nodes=[SimpleNamespace(name="db1")],

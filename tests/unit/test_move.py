@@ -10,6 +10,10 @@ import yaml
 
 from haop.cli.output.move import result
 from haop.clients.docker import helpers
+from haop.core.operations import render
+from haop.core.project import intent, load, moved
+from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
+from haop.core.state.records.move import Arrival, Departure
 from haop.endpoint import findings, rehearsal
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint
@@ -17,10 +21,6 @@ from haop.move import plan, request
 from haop.move.plan import MovePlan
 from haop.move.request import MoveOutcome
 from haop.move.stage import Stage, stage_of
-from haop.operations import render
-from haop.project import intent, load, moved
-from haop.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
-from haop.state.core.move import Arrival, Departure
 from haop.system.progress import NO_PROGRESS
 from tests import support
 from tests.releases import golden

@@ -5,12 +5,10 @@ from functools import partial
 
 import pytest
 
-from haop.cluster import command_lock
-from haop.errors import Refused
-from haop.guard.lifetime import Lifetime
-from haop.operations import desired_configuration
-from haop.operations.init import write_project
-from haop.project import (
+from haop.core.cluster import command_lock
+from haop.core.operations import desired_configuration
+from haop.core.operations.init import write_project
+from haop.core.project import (
     CONFIG,
     ENV,
     Edit,
@@ -26,12 +24,14 @@ from haop.project import (
     project_folder,
     toml_text,
 )
-from haop.state import directory
-from haop.state.core import pairing
-from haop.state.core.directory import CLUSTER_NAME
-from haop.state.core.move import Departure
-from haop.state.core.pairing import PEER_FILES, Pairing, Stage
-from haop.state.record import Damaged
+from haop.core.state import directory
+from haop.core.state.record import Damaged
+from haop.core.state.records import pairing
+from haop.core.state.records.directory import CLUSTER_NAME
+from haop.core.state.records.move import Departure
+from haop.core.state.records.pairing import PEER_FILES, Pairing, Stage
+from haop.errors import Refused
+from haop.guard.lifetime import Lifetime
 
 TOML = """[cluster]
 name = "{name}"

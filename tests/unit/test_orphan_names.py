@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.cluster import orphans
+from haop.core.cluster import orphans
+from haop.core.runtimes.names import is_node
 from haop.errors import Refused
 from haop.model.service import ServiceState, State
-from haop.runtimes.names import is_node
 from tests import support
 
 SERVICES = ["notify@10.0.0.9", "monitoring@10.0.0.9", "backup@10.0.0.9", "backup", "etcd-h9", "watch-h9", "proxy-h9"]

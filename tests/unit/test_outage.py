@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from haop.cli.terminal import report_error
+from haop.core.operations.outage import Outage
 from haop.errors import HaopError, HostUnreachable
-from haop.operations.outage import Outage
 from haop.system.progress import NO_PROGRESS
 
 

@@ -5,14 +5,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.engines.nodes import choose
-from haop.engines.patroni import findings
-from haop.engines.patroni.roles import is_worth_waiting, ready
+from haop.core.engines.nodes import choose
+from haop.core.engines.patroni import findings
+from haop.core.engines.patroni.roles import is_worth_waiting, ready
+from haop.core.project import Event
+from haop.core.project.audit import promotion_events
 from haop.errors import ConnectionFailed
 from haop.model.finding import Severity
 from haop.model.service import Endpoint
-from haop.project import Event
-from haop.project.audit import promotion_events
 from tests.observed import cluster, primary, standby, stopped
 
 HEALTHY = cluster(primary("db1"), standby("db2"), standby("db3"))

@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from haop.project import applied, locks, placement
-from haop.runtimes.compose import machine
-from haop.state import directory
-from haop.state.core.configuration import PLACEMENT, Placement
+from haop.core.project import applied, locks, placement
+from haop.core.runtimes.compose import machine
+from haop.core.state import directory
+from haop.core.state.records.configuration import PLACEMENT, Placement
 
 USUAL = {"KernelVersion": platform.release(), "DockerRootDir": "/var/lib/docker", "Components": [{"Name": "Engine"}]}
 
@@ -79,7 +79,7 @@ def test_the_holder_of_a_lock_is_found_although_its_process_id_means_nothing_her
     script = """if True:
         import os, sys
         from pathlib import Path
-        from haop.project import locks
+        from haop.core.project import locks
         os.getpid = lambda: 2**22 + 1  # as from another PID namespace
         with locks.locked(Path(sys.argv[1]), Path(sys.argv[1], "lock"), {"command": "up"}):
             print(flush=True)

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from haop.engines.streaming.converge import plan_up
-from haop.engines.streaming.failover import candidate, require_no_primary
+from haop.core.engines.streaming.converge import plan_up
+from haop.core.engines.streaming.failover import candidate, require_no_primary
 from haop.errors import NoPrimary, Refused
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec

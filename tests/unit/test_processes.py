@@ -6,8 +6,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from haop.core.runtimes.local import processes
 from haop.errors import HaopError
-from haop.runtimes.local import processes
 from haop.system.privileges import RunAs
 from tests.clock import FakeClock
 

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from haop.operations import render
-from haop.project import Project, load
+from haop.core.operations import render
+from haop.core.project import Project, load
 from tests import support
 
 

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
+from haop.core.project import load
 from haop.model.config.reading import MAX_BYTES, MAX_DEPTH
-from haop.project import load
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.engines.streaming import rejoin
+from haop.core.engines.streaming import rejoin
 from haop.model.service import ServiceState, State
 
 

@@ -6,10 +6,10 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from haop.cluster import command_lock
+from haop.core.cluster import command_lock
+from haop.core.operations import images
+from haop.core.project import Event, audit
 from haop.errors import ConnectionFailed, Refused
-from haop.operations import images
-from haop.project import Event, audit
 from tests import support
 from tests.observed import cluster, primary, standby
 

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from haop.engines.base import Salvage
+from haop.core.engines.base import Salvage
 from haop.model.lsn import Lsn
 
 ALL = Salvage(

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from haop.engines.base import Salvage
+from haop.core.engines.base import Salvage
 from haop.model.lsn import Lsn
 from tests.soak import invariants, repair_hints, steps
 from tests.soak.histories import Kind, Role, Step, drawn, named, only, shorter

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 from jinja2 import DictLoader, Environment
 
-from haop.project.template_cache import TemplateCache
+from haop.core.project.template_cache import TemplateCache
 from haop.system import package
 from haop.system.programs import run
 

@@ -5,10 +5,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from haop.core.runtimes.compose import logs, preflight
+from haop.core.runtimes.compose.fence import ContainerFence
+from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.model.service import ServiceState, State
-from haop.runtimes.compose import logs, preflight
-from haop.runtimes.compose.fence import ContainerFence
-from haop.runtimes.compose.runtime import ComposeRuntime
 from tests.unit.test_container_images import project_in
 
 DATA = PurePosixPath("/volume/data")

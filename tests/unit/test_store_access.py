@@ -7,8 +7,8 @@ import pytest
 from haop.backup.store import recovery_file
 from haop.backup.store.access import VARIABLES, StoreAccess
 from haop.cli.commands import store_options
+from haop.core.project import toml_text
 from haop.errors import Refused
-from haop.project import toml_text
 
 URL = "s3://backups/shop"
 VALUES = {

@@ -4,8 +4,8 @@ import pytest
 
 from haop.backup.store import changes, recovery_file
 from haop.backup.store.client import StoreClient
+from haop.core.project import load
 from haop.errors import HaopError
-from haop.project import load
 from haop.system.progress import NO_PROGRESS
 
 URL = "s3://backups/shop"

@@ -12,13 +12,13 @@ import pytest
 
 import haop
 from haop.cli import terminal
-from haop.cluster import adopted_volume
+from haop.core.cluster import adopted_volume
+from haop.core.operations import post_restore
+from haop.core.state.records.pairing import Stage
 from haop.errors import ConnectionFailed, HaopError
 from haop.follow import unpairing
 from haop.guard import actions
-from haop.operations import post_restore
 from haop.pooler import feature as pooler
-from haop.state.core.pairing import Stage
 from haop.system import tolerance
 from haop.system.tolerance import tolerated
 

@@ -9,9 +9,9 @@ import pytest
 
 from haop.application import relocation
 from haop.application.compose_project import ComposeProject
+from haop.core.project import toml_text
+from haop.core.project.toml_text import with_document, with_key, with_node_key, with_table, without_table
 from haop.errors import Refused
-from haop.project import toml_text
-from haop.project.toml_text import with_document, with_key, with_node_key, with_table, without_table
 
 SEEDS = range(60)
 KEYS = {"port": "port", "cost": "'cost'", "a.b": '"a.b"', "é = #": '"é = #"'}

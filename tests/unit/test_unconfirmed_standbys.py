@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from haop.engines.streaming import unconfirmed_standbys
-from haop.engines.streaming.unconfirmed_standbys import Unconfirmed
+from haop.core.engines.streaming import unconfirmed_standbys
+from haop.core.engines.streaming.unconfirmed_standbys import Unconfirmed
+from haop.core.project import Project
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.history import History
 from haop.model.lsn import Lsn
-from haop.project import Project
 
 ALL = frozenset({"db1", "db2", "db3"})
 

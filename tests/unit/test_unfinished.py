@@ -9,13 +9,13 @@ import pytest
 from haop.application import adoption_record
 from haop.backup import commands as backup_commands
 from haop.backup import feature as backup_feature
+from haop.core.operations import status
+from haop.core.operations.init import InitOptions, initialise
+from haop.core.project import intent, load, moved, unfinished
+from haop.core.state.records import replacement
+from haop.core.state.records.move import Departure
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up
-from haop.operations import status
-from haop.operations.init import InitOptions, initialise
-from haop.project import intent, load, moved, unfinished
-from haop.state.core import replacement
-from haop.state.core.move import Departure
 from haop.upgrade import records as upgrade
 from haop.upgrade.records import Phase, Programs
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.runtimes import work
+from haop.core.runtimes import work
 
 KERNEL = "MemTotal:  9000000 kB\nDirty:   1048576 kB\nWriteback:  524288 kB\nWritebackTmp:  7 kB\nnr_written 5\n"
 

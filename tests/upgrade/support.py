@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 
 import psycopg
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import load, load_folder
 from haop.model.config.endpoint import WAIT_SECONDS
-from haop.project import load, load_folder
 from haop.system.waiting import repeat_in_background, wait_until
 from haop.upgrade import configuration
 from haop.upgrade.records import Programs

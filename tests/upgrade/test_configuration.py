@@ -7,10 +7,10 @@ import pytest
 
 from haop.backup.repository import Lineage, parse
 from haop.cli.output import backup as output
+from haop.core.project import Project
 from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.spec import ClusterSpec
-from haop.project import Project
 from haop.upgrade import records
 from haop.upgrade.configuration import config_with_programs, former_images, target_programs
 from haop.upgrade.records import Phase, Programs, UpgradeRecord

@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from haop.cluster import Cluster
-from haop.engines.patroni.services import ETCD_IMAGE
+from haop.core.cluster import Cluster
+from haop.core.engines.patroni.services import ETCD_IMAGE
+from haop.core.project import load, project_folder
 from haop.errors import Refused
-from haop.project import load, project_folder
 from haop.system.programs import run
 from haop.system.waiting import wait_until
 from haop.upgrade import configuration, images
@@ -16,7 +16,7 @@ from haop.upgrade.hosts import image_source, stage
 from haop.upgrade.records import Programs
 from tests import support
 from tests.conftest import require_hosts, require_image
-from tests.hosts.lab import hosts
+from tests.core.hosts.lab import hosts
 from tests.upgrade.support import (
     assert_contents,
     assert_up_keeps_version,

@@ -3,10 +3,10 @@
 import os
 import subprocess
 
-from tests.compose.application import Stack
-from tests.compose.stacks import try_docker
-from tests.compose.test_adopt_routines import ROWS, SHOP
 from tests.conftest import require_compose
+from tests.core.compose.application import Stack
+from tests.core.compose.stacks import try_docker
+from tests.core.compose.test_adopt_routines import ROWS, SHOP
 
 DOCKERFILE = """FROM postgres:17
 RUN sed -i -E 's/^(postgres:x):[0-9]+:[0-9]+/\\1:70:70/' /etc/passwd

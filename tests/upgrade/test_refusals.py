@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.errors import Refused
-from haop.runtimes.compose.runtime import ComposeRuntime
 from haop.upgrade import rehearsal
 from haop.upgrade.conversion import Target
 from haop.upgrade.records import Programs

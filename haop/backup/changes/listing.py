@@ -21,7 +21,7 @@ from haop.backup.commit import Commit, Histories
 from haop.backup.identifiers import format_table_name
 from haop.backup.repository import History, Repository
 from haop.backup.service import BackupService, started
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import DeadlineExceeded, Refused
 from haop.model.lsn import Lsn
 from haop.model.text import size

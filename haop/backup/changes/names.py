@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from haop.backup.config import archives
 from haop.backup.service import BackupService
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.errors import HaopError
 from haop.model.lsn import Lsn
 

@@ -9,9 +9,9 @@ from typing import Self
 from urllib.parse import urlsplit
 
 from haop.backup.config import Offsite
+from haop.core.project import CONFIG, ENV, Edit, env_file, toml_text
 from haop.errors import Refused
 from haop.model.config.table import SpecError, Table
-from haop.project import CONFIG, ENV, Edit, env_file, toml_text
 
 STORE, ENDPOINT, REGION, HOST_KEY = "OFFSITE_STORE", "OFFSITE_ENDPOINT", "OFFSITE_REGION", "OFFSITE_HOST_KEY"
 KEY_ID, KEY, PASSWORD = Offsite.keys

@@ -10,14 +10,14 @@ from haop.backup.service import concise_errors
 from haop.backup.store import recovery_file
 from haop.backup.store.access import PASSWORD, STORE, StoreAccess, is_same_store
 from haop.backup.store.client import StoreClient
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import desired_configuration
+from haop.core.operations.status import Assessment
+from haop.core.project import ENV, Edit, Project, env_file, loading
 from haop.errors import HaopError
 from haop.model.finding import Finding, Severity
 from haop.model.health import health
 from haop.model.hint import Hint
-from haop.operations import desired_configuration
-from haop.operations.status import Assessment
-from haop.project import ENV, Edit, Project, env_file, loading
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

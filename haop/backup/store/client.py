@@ -9,8 +9,8 @@ from haop.backup.config import Offsite
 from haop.backup.service import concise_errors
 from haop.backup.store.access import StoreAccess
 from haop.clients.docker import engine, script_container
+from haop.core.project import Project, rendering
 from haop.errors import Refused
-from haop.project import Project, rendering
 from haop.system import programs
 
 # The secrets stay in memory where the machine has /dev/shm.

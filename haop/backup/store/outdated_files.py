@@ -1,8 +1,8 @@
 """Warns if `haop up --from-backup` runs with an older copy of `haop.toml` or `.env` than the lost machine had."""
 
 from haop.backup.records import STORED_FILE
-from haop.project import CONFIG, ENV, Project, applied, differences, env_file
-from haop.project.names import ID_KEY
+from haop.core.project import CONFIG, ENV, Project, applied, differences, env_file
+from haop.core.project.names import ID_KEY
 from haop.system.dialogue import Operator
 
 _OF_MACHINE = ("backup.repository", "backup.accept_same_disk", "offsite", "OFFSITE_", ID_KEY)

@@ -8,8 +8,8 @@ from pathlib import Path
 from haop.backup.config import Offsite
 from haop.backup.records import FORMER_RECOVERY_FILES, RECOVERY_FILE
 from haop.backup.store.access import PASSWORD, STORE, VARIABLES, is_same_store, normalised_url, project_variables
+from haop.core.project import ENV, Project, env_file
 from haop.errors import Refused
-from haop.project import ENV, Project, env_file
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 

@@ -14,13 +14,13 @@ from haop.backup.service import OffsiteStore
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_same_store, is_sftp
 from haop.backup.store.client import StoreClient
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import render
+from haop.core.operations.apply import save_edits
+from haop.core.operations.sidecar_restart import restart_sidecars
+from haop.core.project import CONFIG, Edit, Project, toml_text
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.hint import Hint
-from haop.operations import render
-from haop.operations.apply import save_edits
-from haop.operations.sidecar_restart import restart_sidecars
-from haop.project import CONFIG, Edit, Project, toml_text
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 

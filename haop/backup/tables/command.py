@@ -6,8 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
+from haop.core.project import Project, location
 from haop.errors import Refused
-from haop.project import Project, location
 from haop.system import privileges
 
 

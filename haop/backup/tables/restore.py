@@ -19,14 +19,14 @@ from haop.backup.tables.originals import Original
 from haop.backup.tables.selection import TableSelection
 from haop.clients.postgres.connection import BoundedConnection, Login, connected
 from haop.clients.postgres.roles import GROUP
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project.audit import audited
 from haop.errors import HaopError, NoPrimary, Refused
 from haop.model import settings
 from haop.model.config.spec import ClusterSpec
 from haop.model.health import sync_nodes
 from haop.model.hint import only_up
 from haop.model.service import Endpoint
-from haop.project.audit import audited
 from haop.system import private_files
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK

@@ -24,12 +24,12 @@ from haop.backup.undo.file import Undo
 from haop.backup.undo.scope import Request, Scope
 from haop.backup.undo.tables import Description, Table, describe
 from haop.clients.postgres.connection import BoundedConnection, connected, query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project.audit import audited
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.project.audit import audited
 from haop.system import private_files
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import NO_PROGRESS, Progress

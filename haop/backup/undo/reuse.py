@@ -15,7 +15,7 @@ from haop.backup.changes.model import Kind, Query, TableName
 from haop.backup.undo.scope import Scope
 from haop.backup.undo.tables import members_query
 from haop.clients.postgres.connection import BoundedConnection, query
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.system.progress import Progress
 
 _LOGGED_AHEAD = 32  # a recovered sequence is up to so many steps ahead; SEQ_LOG_VALS in PostgreSQL's sequence.c

@@ -215,8 +215,8 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
     from haop.adoption.facts import AdoptionPlan
     from haop.adoption.plan import system_identifier
     from haop.backup.store.setup import Owner
-    from haop.cluster import Cluster
-    from haop.project import load_folder
+    from haop.core.cluster import Cluster
+    from haop.core.project import load_folder
 
     if isinstance(plan, AdoptionPlan) and not plan.was_protected:
         store.require_backups(plan.protection.backup)
@@ -228,9 +228,9 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
 
 def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
     from haop.adoption.facts import AdoptionPlan
+    from haop.core.project import load_folder
     from haop.file_backup.mounts import Application
     from haop.model.config.spec import node_image
-    from haop.project import load_folder
     from haop.protect.plan import application_of
 
     if isinstance(plan, AdoptionPlan):
@@ -261,7 +261,7 @@ def _plan(
     """Plan the adoption; that of a protected container goes on with its folder, name and backups."""
     from haop.adoption import plan as planning
     from haop.adoption.facts import AdoptionPlan
-    from haop.project import location
+    from haop.core.project import location
     from haop.protect import conversion, ladder
 
     if root := ladder.find_folder(container, base, directory):
@@ -314,7 +314,7 @@ def _warn_of_late_options(late: "LateOptions", root: Path, record: "AdoptionReco
     It is no error: a deployment script may repeat its `haop adopt` after the cluster has changed.
     """
     from haop.adoption import request
-    from haop.project import CONFIG, load
+    from haop.core.project import CONFIG, load
 
     config, haop = request.short_path(root / CONFIG), request.command_prefix(root, record)
     for message, hint in late.unmet(load(root).spec, config):
@@ -330,7 +330,7 @@ def _require_single_action(actions: list[str], *, has_settings: bool) -> None:
 
 
 def _require_project(ctx: typer.Context, prefix: str) -> None:
-    from haop.project import location
+    from haop.core.project import location
 
     try:
         location.find(folder(ctx))
@@ -349,8 +349,8 @@ def _ask_to_stop_with_stack() -> bool:
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
     from haop.adoption import request, undo
     from haop.cli.output import adopt as results
+    from haop.core.operations import switchover
     from haop.drift import alter_system, comparison
-    from haop.operations import switchover
     from haop.protect import ladder
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)

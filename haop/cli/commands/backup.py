@@ -19,7 +19,7 @@ from haop.model.hint import Hint
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from haop.cluster import Cluster
+    from haop.core.cluster import Cluster
 
 
 _POINT = re.compile(r"[A-Za-z0-9._-]{1,60}")

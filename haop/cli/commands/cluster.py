@@ -23,8 +23,8 @@ from haop.errors import Refused
 from haop.model.hint import Hint, only_up
 
 if TYPE_CHECKING:
-    from haop.cluster import Cluster
-    from haop.operations.status import Assessment
+    from haop.core.cluster import Cluster
+    from haop.core.operations.status import Assessment
 
 _FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
 _CARRY_EDITS = (
@@ -94,7 +94,7 @@ def up(
     from haop.cli.commands.guard import offer_install
     from haop.cli.output import cluster as results
     from haop.cli.output import status
-    from haop.operations import heal
+    from haop.core.operations import heal
 
     terminal = Terminal(yes)
     request = restore_options.request(
@@ -152,9 +152,9 @@ def _start(
 ) -> tuple["Cluster", "Assessment"]:
     """Start a cluster that has its data, with the edits that the operator agrees to."""
     from haop.adoption.lone_volume import MayLackCommits
+    from haop.core.operations import images
+    from haop.core.operations.up import up as operation
     from haop.drift import carry, rollback
-    from haop.operations import images
-    from haop.operations.up import up as operation
 
     images.before_plan(cluster, terminal)
     up = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
@@ -192,9 +192,9 @@ def restart(
       haop restart --rolling --yes
     """
     from haop.cli.output.status import result
+    from haop.core.operations import images
+    from haop.core.operations.restart_request import run
     from haop.drift import rollback
-    from haop.operations import images
-    from haop.operations.restart_request import run
 
     cluster = open_cluster(ctx, changing="restart", reads=Reads.FOLDER)
     if rolling and not node:  # a restart in place keeps the containers
@@ -219,7 +219,7 @@ def down(
       haop down --volumes --yes
     """
     from haop.cli.output.cluster import stopped
-    from haop.operations import down as operation
+    from haop.core.operations import down as operation
     from haop.unreplicated import unlogged
 
     cluster, terminal = open_cluster(ctx, changing="down"), Terminal(yes)

@@ -13,7 +13,7 @@ from haop.cli.output import show
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.cluster import Cluster
+    from haop.core.cluster import Cluster
 
 _PSQL_OPTIONS = "haop.psql_options"
 

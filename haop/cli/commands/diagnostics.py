@@ -74,7 +74,7 @@ def check(
     """
     from haop.check.run import check as operation
     from haop.cli.output.check import failure, result
-    from haop.operations.status import observe
+    from haop.core.operations.status import observe
 
     cluster = open_cluster(ctx)
     try:
@@ -127,9 +127,9 @@ def doctor(
     """
     defer_collection()
     from haop.cli.output.doctor import fix_line, result
-    from haop.cluster import command_lock
+    from haop.core.cluster import command_lock
+    from haop.core.project import migration, unfinished
     from haop.doctor.examination import apply_fixes, examine
-    from haop.project import migration, unfinished
 
     project = load_project(ctx, reads=Reads.FOLDER if fix else Reads.FOLDER_IF_VALID)
     unfinished.require_allowed(project, "doctor")

@@ -15,7 +15,7 @@ from haop.cli.output import Result, show, show_stream
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from haop.cluster import Cluster
+    from haop.core.cluster import Cluster
 
 
 def register(app: typer.Typer) -> None:

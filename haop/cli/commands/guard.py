@@ -41,7 +41,7 @@ def run(ctx: typer.Context) -> None:
       haop guard run
     """
     from haop.cli.guard_process import watch
-    from haop.project import load_for_guard
+    from haop.core.project import load_for_guard
 
     watch(load_for_guard(enter_project(ctx)))
 

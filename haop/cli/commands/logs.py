@@ -15,7 +15,7 @@ from haop.errors import HaopError, Refused
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from haop.project import Project
+    from haop.core.project import Project
 
 SinceOption = Annotated[
     str | None, typer.Option(metavar="TIME", help='Only entries since then: 10m, 1h30m, 14:00, "yesterday 14:00".')
@@ -61,7 +61,7 @@ def logs(
       haop logs --since 2h --until 1h
     """
     from haop.cli.output.logs import show_logs
-    from haop.operations.logs import merged
+    from haop.core.operations.logs import merged
 
     cluster = open_cluster(ctx)
     start, end = _period(since, until)
@@ -93,7 +93,7 @@ def events(
       haop events --since 24h --json | jq 'select(.outcome != "done")'
     """
     from haop.cli.output.logs import show_events
-    from haop.operations import logs
+    from haop.core.operations import logs
 
     project, warn = load_project(ctx), partial(typer.secho, fg="yellow", err=True)
     start, end = _period(since, until)
@@ -107,7 +107,7 @@ def _record_archive_gaps(project: "Project") -> None:
 
     if archives(project.spec.sidecars):
         from haop.backup import commands
-        from haop.cluster import Cluster
+        from haop.core.cluster import Cluster
 
         with suppress(HaopError, OSError):  # the audit trail must be readable while nothing runs
             commands.record_gaps(Cluster.of(project))

@@ -102,6 +102,6 @@ def cnpg(
     Examples:
       haop export cnpg > shop.yaml
     """
-    from haop.operations import export
+    from haop.core.operations import export
 
     show(Result([verbatim(export.cnpg(open_cluster(ctx), physical=physical), end="")]))

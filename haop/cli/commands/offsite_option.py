@@ -14,12 +14,12 @@ from haop.cli.commands import store_options
 from haop.cli.commands.files_option import FilesSetup
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import up
+from haop.core.project import CONFIG, load
 from haop.errors import Refused
 from haop.model.finding import Finding
 from haop.model.hint import Hint
-from haop.operations import up
-from haop.project import CONFIG, load
 from haop.system.dialogue import on_interrupt
 
 _NO_BACKUPS = "--offsite copies a folder of backups, and there is none"

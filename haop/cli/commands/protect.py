@@ -16,8 +16,8 @@ from haop.model.hint import Hint
 
 if TYPE_CHECKING:
     from haop.cli.commands.offsite_option import OffsiteSetup
-    from haop.cluster import Cluster
-    from haop.operations.status import Assessment
+    from haop.core.cluster import Cluster
+    from haop.core.operations.status import Assessment
     from haop.protect.ladder import Undone
     from haop.protect.plan import Plan
 
@@ -80,7 +80,7 @@ def protect(
     """
     from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
-    from haop.project import location
+    from haop.core.project import location
     from haop.protect import command, ladder, plan
 
     changes_files = backup_files is not None or bool(exclude)
@@ -158,9 +158,9 @@ def _show_result(cluster: "Cluster", assessment: "Assessment", store: "OffsiteSe
     from haop.backup.store import changes
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_result
-    from haop.cluster import Cluster
-    from haop.operations import status
-    from haop.project import load
+    from haop.core.cluster import Cluster
+    from haop.core.operations import status
+    from haop.core.project import load
 
     if store.result or store.files.edit:
         cluster = Cluster.of(load(cluster.project.root))
@@ -182,7 +182,7 @@ def _begin(
     from haop.backup.store.setup import Owner
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
-    from haop.operations import init
+    from haop.core.operations import init
     from haop.protect import command, plan
     from haop.system.dialogue import on_interrupt
 

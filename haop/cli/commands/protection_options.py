@@ -11,7 +11,7 @@ from haop.cli.dialogue import Terminal
 from haop.errors import BadConfiguration, Refused
 
 if TYPE_CHECKING:
-    from haop.operations.init import Protection
+    from haop.core.operations.init import Protection
 
 
 def _refuse_url(text: str | None) -> str | None:
@@ -68,7 +68,7 @@ def choose(
     Raises:
         Refused: the folder of --backup cannot be used.
     """
-    from haop.operations.init import Protection
+    from haop.core.operations.init import Protection
 
     asks = may_ask and sys.stdin.isatty() and sys.stderr.isatty()
     chosen = (
@@ -97,7 +97,7 @@ def choose(
 
 def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_have_backups: bool) -> "Protection":
     from haop.backup import folder
-    from haop.operations.init import Protection
+    from haop.core.operations.init import Protection
 
     if not text.strip():
         raise Refused("--backup: no folder is named", hint="for example: --backup /mnt/backups/shop")

@@ -27,7 +27,7 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from haop.backup.choice import Target
     from haop.backup.tables.selection import TableSelection
-    from haop.cluster import Cluster
+    from haop.core.cluster import Cluster
 
 TablesOption = Annotated[
     list[str] | None,
@@ -239,7 +239,7 @@ def copy(
     from haop.backup import staging_cluster, vacuum
     from haop.backup.request import start_staging_cluster
     from haop.cli.output import restore as results
-    from haop.operations.init import InitOptions
+    from haop.core.operations.init import InitOptions
     from haop.unreplicated import unlogged
 
     request = restore_options.request(

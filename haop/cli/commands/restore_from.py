@@ -16,11 +16,11 @@ from haop.cli.options import become_owner, folder
 from haop.cli.output import restore as results
 from haop.cli.output import show
 from haop.cli.output.cluster import started
+from haop.core.project import load_folder
 from haop.errors import Refused
 from haop.lost_machine import command, files, plan, stored, whole_application
 from haop.lost_machine.files import FileRestore
 from haop.lost_machine.whole_application import ApplicationStart
-from haop.project import load_folder
 from haop.system.tolerance import tolerated
 from haop.unreplicated import unlogged
 

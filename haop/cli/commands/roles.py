@@ -55,7 +55,7 @@ def switchover(
     """
     defer_collection()
     from haop.cli.output import roles as results
-    from haop.operations import switchover as operation
+    from haop.core.operations import switchover as operation
 
     to, terminal = _standby(node, to), Terminal(yes)
     cluster = open_cluster(ctx, changing=None if dry_run else "switchover")
@@ -104,7 +104,7 @@ def failover(
       haop failover db2 --yes
     """
     from haop.cli.output import roles as results
-    from haop.operations import failover as operation
+    from haop.core.operations import failover as operation
 
     to, terminal = _standby(node, to), Terminal(yes)
     cluster = open_cluster(ctx, changing=None if dry_run else "failover")
@@ -148,7 +148,7 @@ def rejoin(
       haop rejoin db1
     """
     from haop.cli.output import roles as results
-    from haop.operations import rejoin as operation
+    from haop.core.operations import rejoin as operation
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else f"rejoin {node}"), Terminal(yes)
     plan, decision = operation.plan_rejoin(cluster, node), None
@@ -229,8 +229,8 @@ def acknowledge(ctx: typer.Context) -> None:
     Examples:
       haop acknowledge
     """
-    from haop.cluster.feature import features
-    from haop.project import losses, migration
+    from haop.core.cluster.feature import features
+    from haop.core.project import losses, migration
 
     project = load_project(ctx)
     migration.migrate_if_needed(project)

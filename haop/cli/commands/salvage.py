@@ -13,7 +13,7 @@ from haop.cli.output import show
 from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
-    from haop.operations.salvage import DiscardedWal
+    from haop.core.operations.salvage import DiscardedWal
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -40,8 +40,8 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
       haop salvage list --json | jq '.kept[] | select(.node == "db1").name'
     """
     from haop.cli.output.salvage import listed
-    from haop.cluster import Cluster
-    from haop.operations import salvage
+    from haop.core.cluster import Cluster
+    from haop.core.operations import salvage
 
     project = load_project(ctx)
     try:
@@ -72,7 +72,7 @@ def remove(
       haop salvage remove --older 90d --yes
     """
     from haop.cli.output.salvage import description, removed
-    from haop.operations import salvage
+    from haop.core.operations import salvage
 
     project = open_cluster(ctx, changing="salvage remove").project
     if bool(names) == bool(older):

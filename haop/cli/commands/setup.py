@@ -16,7 +16,7 @@ from haop.errors import Refused
 from haop.model.versions import POSTGRES_VERSIONS
 
 if TYPE_CHECKING:
-    from haop.operations.init import InitOptions
+    from haop.core.operations.init import InitOptions
 
 EngineOption = Annotated[
     Literal["streaming", "patroni"], typer.Option(help="patroni: several hosts, of which a majority decides.")
@@ -84,8 +84,8 @@ def init(
     """
     from haop.backup.store_hint import store_hint
     from haop.cli.output.setup import initialised
-    from haop.operations.init import InitOptions, initialise
-    from haop.project import CONFIG
+    from haop.core.operations.init import InitOptions, initialise
+    from haop.core.project import CONFIG
 
     root = (folder(ctx) / directory).resolve()
     become_owner(root)
@@ -120,9 +120,9 @@ def _init_with_store(ctx: typer.Context, root: Path, directory: Path, options: "
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output.setup import initialised
     from haop.cli.output.store_setup import with_plan, with_result
-    from haop.cluster import Cluster
-    from haop.operations.init import initialise, runs_in_containers
-    from haop.operations.render import refresh
+    from haop.core.cluster import Cluster
+    from haop.core.operations.init import initialise, runs_in_containers
+    from haop.core.operations.render import refresh
 
     store = OffsiteSetup(ctx, offsite, folder(ctx), may_ask=True)
     store.require_backups(options.protection.backup)
@@ -160,8 +160,8 @@ def join(
       haop join /srv/shop --name shop
     """
     from haop.cli.output.setup import joined
-    from haop.operations.join import join
-    from haop.project import load, project_folder
+    from haop.core.operations.join import join
+    from haop.core.project import load, project_folder
 
     start = (folder(ctx) / directory).resolve()
     become_owner(start)
@@ -191,7 +191,7 @@ def render(
       haop render --check
     """
     from haop.cli.output.setup import rendered
-    from haop.operations.render import compare, refresh
+    from haop.core.operations.render import compare, refresh
 
     cluster = open_cluster(ctx, changing=None if check else "render", reads=Reads.FOLDER)
     warn_of_variables(cluster.project)

@@ -56,7 +56,7 @@ def status(
         return
     defer_collection()
     from haop.cli.output.status import result
-    from haop.operations.status import observe
+    from haop.core.operations.status import observe
 
     cluster = open_cluster(ctx)
     show(result(cluster.project.spec, observe(cluster), strict=strict), as_json)

@@ -25,7 +25,7 @@ from haop.backup.store.access import (
     normalised_url,
 )
 from haop.cli.dialogue import Terminal
-from haop.cluster import command_lock
+from haop.core.cluster import command_lock
 from haop.errors import Refused
 
 

@@ -60,8 +60,8 @@ def report(
       haop report
       haop report --output /tmp/shop.tar.gz && tar -xzOf /tmp/shop.tar.gz | less
     """
-    from haop import project
     from haop.cli.output import report as results
+    from haop.core import project
     from haop.report import archive
 
     root, now = project.find(folder(ctx)), datetime.now(UTC)

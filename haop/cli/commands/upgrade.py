@@ -86,7 +86,7 @@ def upgrade(
 
 
 def _reads(ctx: typer.Context, *, is_ending: bool) -> Reads:
-    from haop.project import load
+    from haop.core.project import load
     from haop.upgrade.configuration import needs_folder
 
     return Reads.FOLDER_IF_VALID if needs_folder(load(enter_project(ctx)), is_ending=is_ending) else Reads.APPLIED

@@ -171,8 +171,8 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
       haop drill heal --yes --json
     """
     from haop.cli.output.drill_results import healed
-    from haop.operations.heal import repair
-    from haop.project import intent
+    from haop.core.operations.heal import repair
+    from haop.core.project import intent
 
     cluster, primary = open_cluster(ctx, changing="drill heal"), None
     if record := intent.read(cluster.project):

@@ -76,8 +76,8 @@ class RunOptions:
         Raises:
             Refused: the SQL file or the duration cannot be used.
         """
+        from haop.core.project import actor
         from haop.drills.workload import AuditDetails, DrillOptions, Load
-        from haop.project import actor
 
         max_outage_seconds = values.duration("--max-outage", self.max_outage)
         if max_outage_seconds < 1:

@@ -14,12 +14,12 @@ from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cli.output import Result
+from haop.core.project import Project
 from haop.model import catalogue
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import with_folder
 from haop.model.text import elapsed_seconds
 from haop.model.wrapping import display_width, wrap
-from haop.project import Project
 
 _COLUMNS = 80
 _PLAN_ROWS = 17  # of 24; the others have the command, four questions, and their answers

@@ -12,10 +12,10 @@ from haop.cli.json_output import error_keys
 from haop.cli.output import Result
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.cli.output.status import findings_document
+from haop.core.operations.status import Assessment
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.text import one_line, seconds
-from haop.operations.status import Assessment
 
 _STYLES = {Outcome.OK: "green", Outcome.DIFFERENT: "bold red", Outcome.NOT_COMPARED: "yellow", Outcome.SKIPPED: "cyan"}
 

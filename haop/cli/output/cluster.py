@@ -7,11 +7,11 @@ from rich.text import Text
 
 from haop.cli.output import Part, Result, status, styled
 from haop.cli.output.setup import git_clean_warning
-from haop.cluster import Cluster
 from haop.connect import dsn
-from haop.operations import render, salvage
-from haop.operations.status import Assessment
-from haop.project import Project
+from haop.core.cluster import Cluster
+from haop.core.operations import render, salvage
+from haop.core.operations.status import Assessment
+from haop.core.project import Project
 
 
 def before_up(cluster: Cluster) -> Result:

@@ -6,14 +6,14 @@ from pathlib import Path
 
 from haop.cli.output import Part, Result, styled, verbatim
 from haop.cli.output import drill as tables
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations import salvage
+from haop.core.project import Project
 from haop.drills import export, ledger
 from haop.drills.history import AlertRun, History
 from haop.drills.report import Report
 from haop.drills.scenarios import drills
 from haop.drills.summary import anomalous_rows
-from haop.operations import salvage
-from haop.project import Project
 
 
 def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:

@@ -7,11 +7,11 @@ from rich.text import Text
 
 from haop.cli.output import Result, drill, styled
 from haop.cli.output.fitted_table import Column, FittedTable
+from haop.core.state.records.operations import Intent
 from haop.drills import measure
 from haop.drills.alerts import AlertResult, document
 from haop.drills.series import Suite
 from haop.model.text import seconds
-from haop.state.core.operations import Intent
 
 EXIT_CODES = {measure.Result.PASSED: 0, measure.Result.MISSED: 3, measure.Result.INCONCLUSIVE: 5}
 

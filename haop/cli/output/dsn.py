@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from itertools import chain
 
 from haop.cli.output import Result, styled, verbatim
-from haop.cluster import Cluster
 from haop.connect.formats import Target, remarks
+from haop.core.cluster import Cluster
 
 
 def result(

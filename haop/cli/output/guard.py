@@ -6,12 +6,12 @@ from typing import Any
 
 from haop.cli.output import Result
 from haop.cli.output.status import findings_document
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.status import observe
+from haop.core.project import Project
 from haop.guard import process
 from haop.guard.control import Overview
 from haop.model.text import one_line
-from haop.operations.status import observe
-from haop.project import Project
 
 
 def result(cluster: Cluster, seen: Overview) -> Result:

@@ -5,11 +5,11 @@ from dataclasses import asdict
 
 from haop.cli.output import Document, console, show_stream
 from haop.cli.output.status import NODE_COLOURS
+from haop.core.operations.logs import collapse_repeats, format_event
+from haop.core.project import Event
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import LogLine
 from haop.model.text import one_line
-from haop.operations.logs import collapse_repeats, format_event
-from haop.project import Event
 
 
 def show_logs(spec: ClusterSpec, lines: Iterable[LogLine], as_json: bool, *, follow: bool, dated: bool) -> None:

@@ -7,11 +7,11 @@ from haop.agent.maintenance import DATABASE
 from haop.backup.config import Offsite, archive_with_files
 from haop.backup.store_hint import store_hint
 from haop.cli.output import Result, status
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.init import Protection
+from haop.core.operations.status import Assessment
 from haop.model.authentication import ADMIN
 from haop.monitoring.config import service_name
-from haop.operations.init import Protection
-from haop.operations.status import Assessment
 from haop.protect import setup
 from haop.protect.plan import Plan
 

@@ -5,15 +5,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from haop import project
 from haop.cli.output import Result, console, verbatim
 from haop.cli.output.doctor import document
 from haop.cli.output.status import status_document
-from haop.cluster import Cluster
+from haop.core import project
+from haop.core.cluster import Cluster
+from haop.core.operations.status import observe
+from haop.core.project import unfinished
 from haop.doctor.examination import examine
 from haop.model.text import escape_controls
-from haop.operations.status import observe
-from haop.project import unfinished
 from haop.report import parts
 from haop.system.progress import Progress
 

@@ -15,10 +15,10 @@ from haop.cli.output import Part, Result, styled
 from haop.cli.output.changes import table_options
 from haop.cli.output.cluster import started
 from haop.cli.output.console import warn
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.operations.status import Assessment
+from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
-from haop.operations.status import Assessment
-from haop.project import Project
 
 _NAMES_SHOWN = 20
 _TABLES_LISTED = 3

@@ -8,7 +8,7 @@ from rich.text import Text
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.console import ERR
 from haop.cli.output.status import finding_text, findings_document
-from haop.engines.base import EventCallback, Promotion, Salvage, Switch
+from haop.core.engines.base import EventCallback, Promotion, Salvage, Switch
 from haop.model.finding import Finding
 
 

@@ -5,8 +5,8 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 
 from haop.cli.output import Result
+from haop.core.operations.salvage import LIMIT, DiscardedWal
 from haop.model.text import elapsed, size
-from haop.operations.salvage import LIMIT, DiscardedWal
 
 
 def listed(kept: Sequence[DiscardedWal], total: int) -> Result:

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from haop.cli.output import Part, Result, styled, verbatim
+from haop.core.operations.init import ALLOW_REMARK, InitResult
+from haop.core.operations.render import Rendering, summary
+from haop.core.project import Project
 from haop.model.text import escape_controls
-from haop.operations.init import ALLOW_REMARK, InitResult
-from haop.operations.render import Rendering, summary
-from haop.project import Project
 
 if TYPE_CHECKING:  # `haop up` loads this module
-    from haop.operations.join import Joined
+    from haop.core.operations.join import Joined
 
 _SPLIT_FILES = (
     "the machines do not share the application's files: if it keeps uploads, copy them here, and run it on one "

@@ -12,6 +12,8 @@ from rich.text import Text
 from haop.backup.config import archive_with_files
 from haop.cli.output import Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
+from haop.core.operations.status import Assessment
+from haop.core.state.records.pairing import Contact, Stage
 from haop.model.application_report import FilesReport
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
@@ -21,8 +23,6 @@ from haop.model.server import Role, format_version
 from haop.model.service import State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
-from haop.operations.status import Assessment
-from haop.state.core.pairing import Contact, Stage
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
 HEALTH_STYLES = {Health.HEALTHY: "bold green", Health.DEGRADED: "bold yellow"}

@@ -14,9 +14,9 @@ from haop.backup.undo.restore import Plan, Prepared
 from haop.backup.undo.scope import Scope
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.console import warn
+from haop.core.project import Project
 from haop.errors import Refused
 from haop.model.text import one_line
-from haop.project import Project
 
 _VERBS = {
     Action.RETURN: "bring back",

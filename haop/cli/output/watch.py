@@ -19,6 +19,8 @@ from rich.text import Text
 
 from haop.cli.output import show_live, status
 from haop.cli.output.console import OUT
+from haop.core.operations.status import Assessment
+from haop.core.project import guard_hold
 from haop.errors import Refused
 from haop.guard import process
 from haop.model.service import LogLine
@@ -26,12 +28,10 @@ from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, one_line, size, sparkline
 from haop.model.wrapping import wrap
 from haop.monitoring.snapshot import Sampler, Snapshot
-from haop.operations.status import Assessment
-from haop.project import guard_hold
 from haop.system.clock import SYSTEM_CLOCK
 
 if TYPE_CHECKING:
-    from haop.cluster import Cluster
+    from haop.core.cluster import Cluster
 
 _REFRESH_SECONDS = 1.0
 _SAMPLES = 60  # in each sparkline

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from haop.clients.postgres.connection import Login, Sessions
 from haop.clients.postgres.roles import READER
+from haop.core.project import CONFIG, ENV, Project, Secrets, require_usable
+from haop.core.state.records.passwords import HELD_PASSWORDS
 from haop.errors import BadConfiguration, Refused
 from haop.model import settings
 from haop.model.config.table import did_you_mean
 from haop.model.hint import Hint
-from haop.project import CONFIG, ENV, Project, Secrets, require_usable
-from haop.state.core.passwords import HELD_PASSWORDS
 
 
 class Accounts:

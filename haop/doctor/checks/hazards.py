@@ -1,6 +1,6 @@
-"""The rules of `haop/cluster/hazards.py` as checks."""
+"""The rules of `haop/core/cluster/hazards.py` as checks."""
 
-from haop.cluster import hazards
+from haop.core.cluster import hazards
 from haop.doctor.check import Check, Group, Results, checking, error
 from haop.doctor.facts import Facts
 from haop.model.finding import Finding, Gap

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from haop.cluster import limits
+from haop.core.cluster import limits
 from haop.doctor.check import Group, Results, checking, error, warning
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import ContainerFacts, ServerFacts

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from haop.clients.postgres import roles
-from haop.cluster.hazards import REWRITE_HBA
+from haop.core.cluster.hazards import REWRITE_HBA
+from haop.core.project import Secrets
 from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
 from haop.model.authentication import ADMIN, ADMIN_KEY
@@ -13,7 +14,6 @@ from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint, only_up, superuser_sql
 from haop.model.server import Slot
-from haop.project import Secrets
 
 _check = partial(checking, Group.SERVERS)
 

@@ -3,7 +3,7 @@
 from functools import partial
 
 from haop.clients.postgres.replication import without_own_overrides
-from haop.cluster.hazards import reset_command, setting_hint
+from haop.core.cluster.hazards import reset_command, setting_hint
 from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
 from haop.model.hint import Hint

@@ -4,14 +4,14 @@ import re
 from functools import partial
 
 from haop.backup.commands import retention_findings
-from haop.cluster import orphans
+from haop.core.cluster import orphans
+from haop.core.operations import salvage
 from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.facts import Facts
 from haop.model.config.spec import Durability, node_image
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import Gap
 from haop.model.hint import Hint
-from haop.operations import salvage
 
 _check = partial(checking, Group.PROJECT)
 _BETWEEN_CHECKS = 64 * 2**20  # bytes that a log may grow by between two checks of its size

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.agent import maintenance
-from haop.cluster import limits
+from haop.core.cluster import limits
 from haop.doctor.check import Group, Results, checking, info, warning
 from haop.doctor.facts import Facts
 from haop.model.diagnosis import ServerFacts

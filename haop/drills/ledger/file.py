@@ -9,9 +9,9 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any
 
+from haop.core.state import mirror
 from haop.drills.ledger.records import ClusterEvent, Ledger, Lists, Log, Outcome, Page, Source, WriteTarget
 from haop.errors import HaopError
-from haop.state import mirror
 from haop.system import state_file
 
 SCHEMA = "haop.drill.ledger/2"

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from typing import ClassVar
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drills.ledger import Source
 from haop.drills.stage import Stage
 from haop.model.service import Problem, State

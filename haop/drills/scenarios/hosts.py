@@ -1,6 +1,6 @@
 """Drills for a cluster over several hosts: a machine or members of etcd fail."""
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drills.ledger import Source
 from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage

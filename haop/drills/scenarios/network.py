@@ -4,7 +4,7 @@ import resource
 import time
 from typing import ClassVar
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drills import queries
 from haop.drills.ledger import Source
 from haop.drills.scenarios.base import Drill

@@ -1,10 +1,10 @@
 """Drills without a failure: planned changes, and the null drill that measures the machine itself."""
 
-from haop.cluster.feature import planned_stop, prepare_switchover
+from haop.core.cluster.feature import planned_stop, prepare_switchover
+from haop.core.project import guard_hold
 from haop.drills.ledger import Source
 from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
-from haop.project import guard_hold
 from haop.system.progress import NO_PROGRESS
 
 

@@ -3,7 +3,8 @@
 import signal
 from contextlib import suppress
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import guard_hold
 from haop.drills import queries, workload
 from haop.drills.ledger import Source
 from haop.drills.scenarios.base import Drill
@@ -13,7 +14,6 @@ from haop.endpoint.running import Running
 from haop.errors import HaopError
 from haop.guard import process
 from haop.model.service import State
-from haop.project import guard_hold
 from haop.system import pids
 from haop.system.waiting import wait_until
 

@@ -9,7 +9,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.drills import queries
 from haop.drills.feature import client_login
 from haop.drills.ledger import Ledger, Outcome, Restoration

@@ -11,11 +11,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from haop.core.state.record import converted
 from haop.errors import HaopError
 from haop.file_backup import protocol
 from haop.file_backup.worker import backend, maintenance, restore, snapshot
 from haop.file_backup.worker.restic import Restic
-from haop.state.record import converted
 from haop.system.waiting import wait_until
 
 _IDLE_SECONDS = 60  # then the command that shares the container was killed

@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from haop.application.mount_names import COMPOSE_FOLDER
+from haop.core.state.record import converted
 from haop.errors import HaopError
 from haop.file_backup.code_files import is_code
 from haop.file_backup.manifest import MANIFEST, Manifest, sqlite_copy_path
@@ -32,7 +33,6 @@ from haop.file_backup.protocol import (
 from haop.file_backup.worker import additions
 from haop.file_backup.worker.inventory import SQLITE_JOURNALS
 from haop.file_backup.worker.restic import Restic, literal
-from haop.state.record import converted
 from haop.system import programs
 
 _OF_COMPOSE = re.compile(r"/(\.env[^/]*|[^/]*\.(env|ya?ml))")

@@ -9,6 +9,8 @@ from haop.application.mount_names import is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override_record import override_of
 from haop.clients.docker.containers import Containers
+from haop.core.project import CONFIG, Project
+from haop.core.state.records.pairing import PEER_FILES, Pairing, Stage
 from haop.errors import HaopError
 from haop.file_sync import survey, synced_mounts
 from haop.file_sync.records import SYNCED_MOUNTS, SyncedMounts
@@ -20,8 +22,6 @@ from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.peer.settings import TABLE, link_of
-from haop.project import CONFIG, Project
-from haop.state.core.pairing import PEER_FILES, Pairing, Stage
 from haop.system.tolerance import tolerated
 
 NOT_COPIED = "files-not-copied"

@@ -8,10 +8,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from haop.application import stopping
+from haop.core.project import Project, locks
+from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError, Refused
 from haop.file_sync import synced_mounts
-from haop.project import Project, locks
-from haop.state.core.pairing import Stage
 from haop.system.clock import SYSTEM_CLOCK, Clock
 from haop.system.tolerance import tolerated
 

@@ -11,7 +11,10 @@ from haop.application import compose_project, logins, override_record, override_
 from haop.application.override import Override
 from haop.clients.docker import volumes
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing
 from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
 from haop.file_sync import findings, sync_status
@@ -20,9 +23,6 @@ from haop.follow.findings import follow_command
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.hint import only_up
 from haop.peer.settings import link_of
-from haop.project import Project
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing
 
 _VERIFIERS = """
 SELECT rolname::text, rolpassword FROM pg_authid

@@ -13,6 +13,9 @@ from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.clients.docker import other_project
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.core.project import Project
+from haop.core.state.record import converted
+from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
 from haop.file_sync.records import SyncedMounts
@@ -21,9 +24,6 @@ from haop.follow.application.service_images import ServiceImages, services_of
 from haop.model.application_report import RunningService, ServicesReport
 from haop.peer import channel
 from haop.peer.settings import link_of
-from haop.project import Project
-from haop.state.core.pairing import Pairing, Stage
-from haop.state.record import converted
 
 _ANSWER_SECONDS = 20.0
 

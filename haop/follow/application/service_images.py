@@ -13,6 +13,8 @@ from haop.application import images, without_override
 from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
 from haop.clients.docker.containers import Containers
+from haop.core.project import Project
+from haop.core.state.records.pairing import Pairing
 from haop.errors import HaopError
 from haop.follow import image_transfer
 from haop.follow.application import running_services
@@ -20,8 +22,6 @@ from haop.follow.findings import follow_command
 from haop.follow.remote import Remote
 from haop.model.application_report import Image, RunningService
 from haop.model.finding import Finding, Severity
-from haop.project import Project
-from haop.state.core.pairing import Pairing
 from haop.system.progress import Progress
 
 STALE = "follower-images-stale"

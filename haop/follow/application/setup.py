@@ -11,7 +11,10 @@ from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override_record import override_of
 from haop.clients.docker import helpers
 from haop.clients.docker.containers import Containers
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
+from haop.core.project import Project, records_of, toml_text
+from haop.core.state.record import converted
+from haop.core.state.records import pairing
 from haop.errors import HaopError, Refused
 from haop.file_sync import containers, plan, private_parents, sizes, survey
 from haop.file_sync.plan import SyncPlan
@@ -26,9 +29,6 @@ from haop.follow.offer import Offer
 from haop.follow.remote import Remote
 from haop.model.config.spec import ClusterSpec, node_image
 from haop.peer.settings import LinkSettings, link_of
-from haop.project import Project, records_of, toml_text
-from haop.state.core import pairing
-from haop.state.record import converted
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 

@@ -7,13 +7,13 @@ from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
 from haop.clients.docker import other_project
 from haop.clients.docker.containers import Containers
+from haop.core.project import Project
+from haop.core.project.audit import record as audit
+from haop.core.state.records import pairing
+from haop.core.state.records.pairing import Pairing
 from haop.follow.application.service_images import SourceImage
 from haop.follow.records import STALE_SERVICES, StaleService, StaleServices
 from haop.model.finding import Finding, Severity
-from haop.project import Project
-from haop.project.audit import record as audit
-from haop.state.core import pairing
-from haop.state.core.pairing import Pairing
 
 
 def replaceable_images(project: Project, needed: Sequence[SourceImage]) -> list[SourceImage]:

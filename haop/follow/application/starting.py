@@ -7,11 +7,11 @@ from functools import cached_property
 
 from haop.application.services import ApplicationServices
 from haop.clients.docker.containers import Containers
+from haop.core.project import Project
 from haop.errors import HaopError
 from haop.file_sync import synced_mounts
 from haop.follow.application import stale_services
 from haop.follow.application.service_images import ServiceImages, SourceImage
-from haop.project import Project
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

@@ -3,7 +3,7 @@
 from functools import partial
 
 from haop.backup.changes.model import FEW_ROWS, MANY_ROWS
-from haop.operations.up import up
+from haop.core.operations.up import up
 from tests import support
 from tests.backup.mistakes import statements
 from tests.backup.mistakes.history import CREATE_CHECKSUM

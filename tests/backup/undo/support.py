@@ -6,7 +6,7 @@ import subprocess
 import sys
 from dataclasses import dataclass
 
-from haop.cluster import Cluster
+from haop.core.cluster import Cluster
 from haop.model.lsn import Lsn
 from tests import support
 

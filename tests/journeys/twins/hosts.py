@@ -12,11 +12,11 @@ from functools import cache
 from pathlib import Path
 
 from haop.clients.docker import compose
-from haop.engines.patroni.services import PROXY_IMAGE
+from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
-from tests.compose import test_current_engine as current
-from tests.compose.stacks import build_test_image, docker, try_docker
-from tests.hosts import lab
+from tests.core.compose import test_current_engine as current
+from tests.core.compose.stacks import build_test_image, docker, try_docker
+from tests.core.hosts import lab
 
 POSTGRES = {"glibc": "postgres:18", "musl": "postgres:17-alpine"}
 APPLICATION = "application:1"

@@ -6,7 +6,7 @@ import subprocess
 
 from haop.errors import DeadlineExceeded
 from haop.system.waiting import wait_until
-from tests.hosts import lab
+from tests.core.hosts import lab
 from tests.journeys.twins import hosts
 from tests.journeys.twins.differences import Row
 from tests.journeys.twins.stack import Stack

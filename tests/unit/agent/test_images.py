@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[3]
 LAUNCHED = re.findall(r"launcher (\w+) >", (ROOT / "compose/patroni/Dockerfile").read_text())
 PROGRAMS = {
     "patroni": f"from haop.agent import patroni, {', '.join(LAUNCHED)}",
-    "monitoring": "from haop.monitoring import container, hosts; from haop.cluster.feature import features; "
+    "monitoring": "from haop.monitoring import container, hosts; from haop.core.cluster.feature import features; "
     "from haop.model.config.deployment import HOSTS; features(HOSTS)",
 }
 

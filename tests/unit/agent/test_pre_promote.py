@@ -8,7 +8,7 @@ import pytest
 
 from haop.agent import etcd, pre_promote
 from haop.agent.transport import RequestFailed
-from haop.engines.patroni import services
+from haop.core.engines.patroni import services
 
 OWN, OTHER, NONE = {"leader": etcd.Entry("db1", 7)}, {"leader": etcd.Entry("db2", 9)}, {}
 SILENT = RequestFailed()

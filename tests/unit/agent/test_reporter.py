@@ -8,7 +8,7 @@ import pytest
 
 from haop.agent import reporter
 from haop.clients.postgres import log
-from haop.runtimes.compose import logs
+from haop.core.runtimes.compose import logs
 
 pytestmark = pytest.mark.quick
 

@@ -11,9 +11,9 @@ import pytest
 from haop.agent import etcd
 from haop.agent.transport import RequestFailed, Transport, tls_context
 from haop.clients.etcd import https
+from haop.core.project import certificates
 from haop.errors import ConnectionFailed
 from haop.model.service import Endpoint
-from haop.project import certificates
 
 
 class Handler(BaseHTTPRequestHandler):

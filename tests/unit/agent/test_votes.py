@@ -1,4 +1,4 @@
-"""The decisions of `fast_failover`, case by case. tests/hosts/test_model.py has all histories."""
+"""The decisions of `fast_failover`, case by case. tests/core/hosts/test_model.py has all histories."""
 
 import json
 

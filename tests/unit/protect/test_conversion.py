@@ -4,9 +4,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRecord
+from haop.core.project import CONFIG, ENV, Project, env_file, rendering, toml_text
 from haop.model.config.container import ContainerSpec
 from haop.model.config.spec import ClusterSpec, NodeSpec
-from haop.project import CONFIG, ENV, Project, env_file, rendering, toml_text
 from haop.protect import conversion
 
 NODES = (NodeSpec("db1", 5432, "data"), NodeSpec("db2", 5433))

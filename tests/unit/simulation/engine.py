@@ -10,11 +10,12 @@ from functools import cache
 from types import SimpleNamespace
 
 from haop.clients.postgres.replication import StandbyPosition
-from haop.engines.base import Salvage
-from haop.engines.streaming import failover, guard_actions, members, recovery, salvage, unconfirmed_standbys
-from haop.engines.streaming.members import Members
-from haop.engines.streaming.promotions import Promotions
-from haop.engines.streaming.sync_standbys import SyncState
+from haop.core.engines.base import Salvage
+from haop.core.engines.streaming import failover, guard_actions, members, recovery, salvage, unconfirmed_standbys
+from haop.core.engines.streaming.members import Members
+from haop.core.engines.streaming.promotions import Promotions
+from haop.core.engines.streaming.sync_standbys import SyncState
+from haop.core.project import losses
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.history import History
@@ -23,7 +24,6 @@ from haop.model.server import Role, Sender
 from haop.model.service import Endpoint, ServiceState
 from haop.model.settings import synchronous_standby_names
 from haop.model.status import ClusterStatus
-from haop.project import losses
 from tests import observed
 from tests.unit.simulation.world import PRIMARY, STANDBY, STEP, Killed, Server, World
 

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from functools import partial
 
-from haop.engines.base import ignore_event
-from haop.engines.streaming import hints
-from haop.engines.streaming.failover import Failover, PromotionPolicy
+from haop.core.engines.base import ignore_event
+from haop.core.engines.streaming import hints
+from haop.core.engines.streaming.failover import Failover, PromotionPolicy
 from haop.errors import HaopError
 from haop.guard.observations import Miss
 from haop.model.status import NoAnswer

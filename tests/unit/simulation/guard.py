@@ -3,10 +3,10 @@
 from collections import deque
 from contextlib import suppress
 
-from haop.engines.base import ignore_event
-from haop.engines.streaming import recovery
-from haop.engines.streaming.guard_actions import StreamingGuardOperations
-from haop.engines.streaming.sync_standbys import SyncStandbys
+from haop.core.engines.base import ignore_event
+from haop.core.engines.streaming import recovery
+from haop.core.engines.streaming.guard_actions import StreamingGuardOperations
+from haop.core.engines.streaming.sync_standbys import SyncStandbys
 from haop.errors import HaopError
 from haop.guard.decide import CleanUp, Decision, FailOver, KillIntruder, Reinstate, Repair, decide
 from haop.guard.observations import (

@@ -9,7 +9,7 @@ from itertools import product
 
 import pytest
 
-from haop.engines.streaming import candidates, failover
+from haop.core.engines.streaming import candidates, failover
 from haop.model.promotion import AcceptedLoss
 from tests.conftest import SEED
 from tests.unit.simulation.events import recover, simulate, wait_for

@@ -1,0 +1,131 @@
+"""Distinguishes a cluster's project folder from copied folders on the same machine.
+
+The project folder is the one from which the cluster was first started, for as long as it exists. `haop up` elsewhere
+does not change that: haop cannot tell a new release of a deployment from a copy for staging. Over several hosts each
+operator has a project folder: a clone from git gets a new record with `haop join`, and a copy has that of its original.
+"""
+
+import json
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import chain
+from pathlib import Path
+
+from haop.core.project import Project, audit, identity, peek
+from haop.core.state.record import Damaged
+from haop.core.state.records.configuration import PROJECT_FOLDER, ProjectFolder
+from haop.core.state.records.runtimes import NODE_FOLDERS, PROCESS_FOLDER
+from haop.errors import BadConfiguration
+from haop.system import pids
+
+
+def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
+    """Return the project folder that owns this project's data and backups; None if it is unknown or gone.
+
+    Args:
+        project: its root is returned if that is the project folder, under whichever path it is known.
+        origins: folders from which the cluster has run, the earliest first. They count if the recorded folder is gone,
+            or if an earlier release has recorded none.
+
+    Raises:
+        Damaged: the record cannot be read.
+    """
+    record = next(filter(None, map(PROJECT_FOLDER.read, _record_folders(project))), None)
+    for folder in chain(_candidate_paths(record, project.root) if record else (), origins):
+        if _is_same_folder(folder, project.root):
+            return project.root
+        if _may_share_resources(folder, project):
+            return folder
+    return None
+
+
+def claim(project: Project) -> None:
+    """Record `project.root` as the project folder of a cluster that was just started, unless it has another."""
+    if project.uses_folder:
+        with suppress(OSError, Damaged):  # neither may prevent a start
+            write(project, find(project) or project.root)
+
+
+def take_over(project: Project) -> None:
+    """Make `project.root` the cluster's project folder in place of any other, and write an audit event."""
+    write(project, project.root)
+    audit.record(project, "join", f"the cluster's main folder is {project.root}")
+
+
+def write(project: Project, folder: Path | None) -> None:
+    """Record `folder` as the cluster's project folder; None removes the record."""
+    wanted = (
+        ProjectFolder(os.fsencode(folder).decode(errors="surrogateescape"), identity.folder_inode(folder))
+        if folder
+        else None
+    )
+    for each in _record_folders(project):
+        if PROJECT_FOLDER.read(each) != wanted:
+            PROJECT_FOLDER.write(each, wanted)
+
+
+def has_same_nodes(project: Project, folder: Path) -> bool:
+    """Return whether the project and the project in `folder` operate the same containers.
+
+    A copy of a local project has nodes of its own.
+    """
+    with suppress(BadConfiguration, OSError):
+        if other := peek(folder):
+            return project.state_directory is not None and other.state_directory == project.state_directory
+    return project.state_directory is not None
+
+
+def _record_folders(project: Project) -> list[Path]:
+    """Return the folders with the record: the state directory decides, and `.haop` gives away a copy with a new ID."""
+    return [*dict.fromkeys((project.records, project.dot_haop))]
+
+
+def _candidate_paths(record: ProjectFolder, root: Path) -> Iterator[Path]:
+    """Yield the paths at which the recorded project folder may be now.
+
+    The recorded path comes first; then `root` if the folder was moved there, and paths with one component renamed.
+    """
+    yield (path := Path(os.fsdecode(record.path.encode(errors="surrogateescape"))))
+    moved = [root]
+    with suppress(OSError):
+        if missing := [each for each in (path, *path.parents) if not each.exists()]:
+            moved += (each / path.relative_to(missing[-1]) for each in missing[-1].parent.iterdir())
+    yield from (each.resolve() for each in moved if record.stamp and identity.folder_inode(each) == record.stamp)
+
+
+def _is_same_folder(folder: Path, root: Path) -> bool:
+    with suppress(OSError):
+        return folder.samefile(root)
+    return False
+
+
+def _may_share_resources(folder: Path, project: Project) -> bool:
+    """Return whether another folder has a cluster that shares something with this project, or may do so."""
+    if _is_same_folder(folder, project.root):
+        return False
+    try:
+        other = peek(folder)
+        if not (other and (other.state_directory or other.spec.hosts or NODE_FOLDERS.path(other).is_dir())):
+            return False
+        return not {*_shareable_resources(other)}.isdisjoint(_shareable_resources(project))
+    except BadConfiguration:
+        return True
+    except OSError:  # another user's folder; but without a state directory it may be another machine's path
+        return project.records != project.dot_haop
+
+
+def _shareable_resources(project: Project) -> Iterator[Path | str | int]:
+    """Yield what a copied folder may share with its original: containers, volumes, repositories, disks, processes."""
+    if project.state_directory:
+        yield project.state_directory
+    if project.spec.hosts:
+        yield f"over hosts: {project.spec.name}"  # with other hosts too: a copy's records have the former ones
+    yield from project.spec.application.volumes.values()
+    yield from (Path(each.wal).resolve() for each in project.spec.sidecars.values() if each.wal)
+    yield from ((NODE_FOLDERS.path(project) / node.name / "data").resolve() for node in project.spec.nodes)
+    for path in PROCESS_FOLDER.path(project).glob("*.json"):
+        with suppress(FileNotFoundError, KeyError, ValueError):
+            process = json.loads(path.read_bytes())
+            if pids.is_running(process["pid"], process["identity"]):
+                yield process["pid"]
