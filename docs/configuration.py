@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
+from haop.addons.web.config import Redis
 from haop.backup.config import Offsite
 from haop.core.project import Secrets
 from haop.features import sidecar_kinds
@@ -26,7 +27,6 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
 from haop.protect.conversion import SUPERUSER_KEY
 from haop.system.files import shipped
-from haop.web.config import Redis
 
 PAGE = Path(__file__).with_name("configuration.md")
 SENTENCES = tomllib.loads(PAGE.with_suffix(".toml").read_text(encoding="utf-8"))

@@ -8,19 +8,19 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from haop.addons.endpoint.config import SIDECARS as ENDPOINTS
+from haop.addons.pooler.config import Pooler
+from haop.addons.web.config import Redis
 from haop.backup.config import Archive, Offsite
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions, initialise
 from haop.core.project import Project, load, rendering
-from haop.endpoint.config import SIDECARS as ENDPOINTS
 from haop.follow.config import Link
 from haop.guard.config import GuardService
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.monitoring.config import Monitoring
-from haop.pooler.config import Pooler
 from haop.system.files import shipped, template_sources
-from haop.web.config import Redis
 from tests import checkout
 
 TEMPLATES = shipped("templates")

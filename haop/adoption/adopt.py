@@ -13,6 +13,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.adoption import (
     accounts,
     dump,
@@ -40,7 +41,6 @@ from haop.core.project.placement import PlacementFailed
 from haop.core.runtimes.compose.preflight import PullFailed, check_settings
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records import replacement
-from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding

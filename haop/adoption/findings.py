@@ -9,6 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.adoption import placeholder_volume, renamed_service
 from haop.application import override_file, override_record, override_text, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
@@ -17,7 +18,6 @@ from haop.clients.docker import listing
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.core.cluster import Cluster, adopted_volume
 from haop.core.project import Project, unfinished
-from haop.endpoint.config import PrimaryEndpoint
 from haop.guard import application_stack, process
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint, only_up

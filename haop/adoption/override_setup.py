@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
+from haop.addons.endpoint import adopted_service
 from haop.adoption.facts import OldContainer, OldServer
 from haop.application import compose_project, database_image, override_file, override_text
 from haop.application.adoption_record import AdoptedVolume
@@ -14,7 +15,6 @@ from haop.application.compose_project import ComposeProject
 from haop.application.markers import END
 from haop.application.override import Override
 from haop.core.project import rendering
-from haop.endpoint import adopted_service
 from haop.errors import HaopError
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec

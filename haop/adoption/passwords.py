@@ -13,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.adoption.container import connect_client
 from haop.adoption.records import AGREED_PASSWORDS, RESTORED_VERIFIERS
 from haop.application import compose_project, logins
@@ -26,7 +27,6 @@ from haop.core.project.audit import record
 from haop.core.state.record import Record
 from haop.core.state.records import replacement
 from haop.core.state.records.passwords import HELD_PASSWORDS
-from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.authentication import ADMIN, ADMIN_KEY
 from haop.model.service import State

@@ -9,12 +9,12 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.clients.docker.files import packed
 from haop.clients.docker.volumes import exists
 from haop.core.cluster import Cluster
-from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
 from haop.system.clock import SYSTEM_CLOCK
 

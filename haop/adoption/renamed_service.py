@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.application import (
     compose_project,
     database_image,
@@ -23,7 +24,6 @@ from haop.clients.docker.engine import translate_errors
 from haop.core.cluster import Cluster
 from haop.core.operations.apply import save_edits
 from haop.core.project import CONFIG, Edit, Project, claims, toml_text
-from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import CommandFailed
 from haop.system.progress import Progress
 

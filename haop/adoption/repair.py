@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from haop.addons.endpoint.feature import FEATURE as ENDPOINT
 from haop.adoption import adopt, override_placement, override_setup
 from haop.adoption.container import connect_client
 from haop.adoption.facts import OldContainer, OverridePlacement
@@ -25,7 +26,6 @@ from haop.core.cluster import Cluster
 from haop.core.operations import join, render, status
 from haop.core.operations.apply import apply
 from haop.core.project import CONFIG, ENV, Project, audit, load, locks, migration, moved, unfinished
-from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import Refused
 from haop.file_backup.feature import FEATURE as FILE_BACKUP
 from haop.system.programs import defer_signals

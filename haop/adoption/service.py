@@ -4,6 +4,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from haop.addons.endpoint import adopted_service
+from haop.addons.endpoint.config import PrimaryEndpoint
+from haop.addons.endpoint.feature import FEATURE as ENDPOINT
 from haop.adoption import findings, placeholder_volume
 from haop.adoption.container import connect_client
 from haop.application import compose_project, database_service, override_file, override_record
@@ -13,9 +16,6 @@ from haop.clients.docker.containers import ADOPTED, ADOPTED_SERVICE_OF
 from haop.core.cluster import Cluster
 from haop.core.project import claims
 from haop.core.state.records import replacement
-from haop.endpoint import adopted_service
-from haop.endpoint.config import PrimaryEndpoint
-from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import DeadlineExceeded, HaopError
 from haop.system.progress import Progress
 from haop.system.waiting import wait_until

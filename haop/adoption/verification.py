@@ -11,6 +11,8 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from haop.addons.endpoint import running
+from haop.addons.endpoint.config import INNER_PORT, PrimaryEndpoint
 from haop.application import database_service, override_text, trial_container
 from haop.application.adoption_record import AdoptionRecord
 from haop.clients.docker import helpers, libpq, temporary
@@ -18,8 +20,6 @@ from haop.clients.docker.containers import Containers
 from haop.clients.docker.files import packed
 from haop.clients.postgres.connection import Login
 from haop.core.cluster import Cluster
-from haop.endpoint import running
-from haop.endpoint.config import INNER_PORT, PrimaryEndpoint
 from haop.errors import DeadlineExceeded, HaopError
 from haop.model.config.endpoint import PRIMARY_NAME
 from haop.model.config.sections import OWN_PARAMETERS

@@ -1,6 +1,6 @@
 """After Patroni has promoted a node of this host: analyses the tables whose counters are still those of a standby.
 
-`haop.unreplicated.statistics` has the reason, and does the same on one machine.
+`haop.addons.unreplicated.statistics` has the reason, and does the same on one machine.
 """
 
 from contextlib import suppress

@@ -2,6 +2,9 @@
 
 import os
 
+from haop.addons.endpoint import adopted_service
+from haop.addons.endpoint.config import PrimaryEndpoint
+from haop.addons.endpoint.feature import FEATURE as ENDPOINT
 from haop.application import (
     compose_project,
     override_file,
@@ -17,9 +20,6 @@ from haop.core.cluster import Cluster
 from haop.core.operations import render
 from haop.core.project import claims, identity
 from haop.core.state.records.configuration import ADOPTION
-from haop.endpoint import adopted_service
-from haop.endpoint.config import PrimaryEndpoint
-from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import CommandFailed
 from haop.model.service import State
 from haop.system.progress import Progress

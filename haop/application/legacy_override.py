@@ -6,9 +6,9 @@ A formatter may have changed its style, and the user may have added keys.
 import re
 from collections.abc import Mapping, Sequence
 
+from haop.addons.endpoint import adopted_service
 from haop.application import yaml_compose
 from haop.application.yaml_text import KeyPath, YamlText, dumps
-from haop.endpoint import adopted_service
 from haop.model import named_folder
 
 # Over hosts, 0.3.0 turned the networks into comments. A parser does not see comments, and a formatter indents them.

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
+from haop.addons.endpoint import running
 from haop.application import database_image, override_file, override_text, relocation
 from haop.application.override import Override
 from haop.core.cluster import Cluster
 from haop.core.operations import render
 from haop.core.operations.apply import apply
 from haop.core.project import Project, load
-from haop.endpoint import running
 from haop.system.progress import Progress
 
 

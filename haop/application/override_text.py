@@ -7,13 +7,13 @@ is not YAML or the change cannot be made; an empty text stays empty. A function 
 import re
 from collections.abc import Callable, Sequence
 
+from haop.addons.endpoint import adopted_service
+from haop.addons.endpoint.config import settings_checksum
 from haop.application import legacy_override, yaml_compose
 from haop.application.markers import BEGIN, BYTE_ORDER_MARK
 from haop.application.yaml_nodes import YamlError
 from haop.application.yaml_text import KeyPath, YamlText, dumps
 from haop.core.project import CONFIG
-from haop.endpoint import adopted_service
-from haop.endpoint.config import settings_checksum
 from haop.errors import Refused
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec

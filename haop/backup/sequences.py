@@ -89,7 +89,9 @@ def _primary(cluster: Cluster) -> Endpoint:
 def _databases(cluster: Cluster, endpoint: Endpoint) -> list[str]:
     """Return the databases that have sequences."""
     with _session(cluster, endpoint, cluster.accounts.admin.database) as link:
-        names = [name for (name,) in link.execute(query("unreplicated/databases")) if name != maintenance.DATABASE]
+        names = [
+            name for (name,) in link.execute(query("addons/unreplicated/databases")) if name != maintenance.DATABASE
+        ]
     found = []
     for name in names:
         with _session(cluster, endpoint, name) as link:

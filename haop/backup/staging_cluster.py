@@ -104,7 +104,7 @@ def foreign_servers(cluster: Cluster) -> list[str]:
     found = list[str]()
     with tolerated("the copy's foreign servers were not examined"):
         with cluster.connected(primary.name) as session:
-            databases = session.execute(query("unreplicated/databases")).fetchall()
+            databases = session.execute(query("addons/unreplicated/databases")).fetchall()
         for (database,) in databases:
             with connected(primary.endpoint, replace(cluster.accounts.admin, database=database)) as session:
                 servers = session.execute("SELECT DISTINCT srvname::text FROM pg_user_mappings ORDER BY 1")

@@ -19,7 +19,7 @@ from haop.errors import Degraded, Refused
 from haop.model.config.deployment import DEPLOYMENTS
 
 if TYPE_CHECKING:
-    from haop.web.demo import Pages
+    from haop.addons.web.demo import Pages
 
 
 def register(app: typer.Typer) -> None:
@@ -114,7 +114,7 @@ def _start_step(ctx: typer.Context, command: str) -> typer.Context:
 
 
 def _require_web(runtime: str) -> None:
-    from haop.web import demo as demo_web
+    from haop.addons.web import demo as demo_web
 
     if DEPLOYMENTS[runtime].in_containers:
         raise Refused(
@@ -127,7 +127,7 @@ def _require_web(runtime: str) -> None:
 @contextmanager
 def _application(ctx: typer.Context, add_cleanup: Callable[[int, str], None], *, keep: bool) -> Iterator[None]:
     """Run the application; with `keep` it stays running, and `add_cleanup` gets the command that stops it."""
-    from haop.web import demo as demo_web
+    from haop.addons.web import demo as demo_web
 
     cluster, steps = open_cluster(ctx), Terminal()
     show(Result([styled("\nthe application", "bold")]))

@@ -8,10 +8,10 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from haop.addons.connect import psql
+from haop.addons.connect.login import Login, rights_hint
 from haop.cli.output.console import ERR
 from haop.cli.psql_arguments import PsqlArguments
-from haop.connect import psql
-from haop.connect.login import Login, rights_hint
 from haop.core.cluster import Cluster
 from haop.errors import Refused
 

@@ -9,6 +9,9 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
+from haop.addons.pooler import feature as pooler
+from haop.addons.unreplicated.findings import for_doctor
+from haop.addons.unreplicated.survey import survey
 from haop.clients.postgres import binaries, examine
 from haop.clients.postgres.connection import REJECTED
 from haop.core.cluster import Cluster, certificate_expiry, trends
@@ -24,10 +27,7 @@ from haop.model.finding import Finding, Gap, not_examined
 from haop.model.server import Role
 from haop.model.service import DiskFacts, State
 from haop.model.status import ClusterStatus, NodeStatus, Unreachable
-from haop.pooler import feature as pooler
 from haop.system.waiting import in_background
-from haop.unreplicated.findings import for_doctor
-from haop.unreplicated.survey import survey
 from haop.upgrade import stored_results
 
 T = TypeVar("T")

@@ -52,5 +52,5 @@ def definitions(cluster: Cluster, status: ClusterStatus) -> Mapping[str, Definit
 def _altered(cluster: Cluster, node: str) -> dict[str, str] | None:
     # It answered a moment ago: the next observation reports it.
     with suppress(Unanswered), cluster.connected(node) as connection:
-        return dict(connection.execute(query("unreplicated/altered")).fetchall())
+        return dict(connection.execute(query("addons/unreplicated/altered")).fetchall())
     return None

@@ -317,9 +317,9 @@ def _change_networks(cluster: Cluster, edits: _Edits, operator: Operator) -> Non
 
 
 def _set_default_network(cluster: Cluster, operator: Operator, *, is_joined: bool) -> None:
+    from haop.addons.endpoint.config import PrimaryEndpoint
     from haop.adoption import service
     from haop.application import override_file, override_record, override_text
-    from haop.endpoint.config import PrimaryEndpoint
     from haop.model.service import State
 
     override = override_record.override_of(cluster.project)

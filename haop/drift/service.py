@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.application import override_file, override_record, override_text, relocation, without_override
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
@@ -19,7 +20,6 @@ from haop.drift.comparison import Comparison, Drift
 from haop.drift.image import ServiceImage
 from haop.drift.reading import DEFAULT_NETWORK, SETTING, Reading, kind_of
 from haop.drift.records import BASELINE, Baseline
-from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import HaopError
 from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus

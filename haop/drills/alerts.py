@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, replace
 
+from haop.addons.pooler.config import Pooler
 from haop.clients.postgres.connection import Unanswered, connected, open_session
 from haop.core.cluster import Cluster
 from haop.core.operations import status
@@ -22,7 +23,6 @@ from haop.monitoring import channel, messages
 from haop.monitoring.alerts import BY_NAME
 from haop.monitoring.channel import Delivery
 from haop.monitoring.config import service_name
-from haop.pooler.config import Pooler
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress

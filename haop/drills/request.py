@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from haop.addons.unreplicated import unlogged
 from haop.core.cluster import Cluster
 from haop.core.operations import heal, switchover
 from haop.drills import outputs, preflight
@@ -16,7 +17,6 @@ from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, seconds
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
-from haop.unreplicated import unlogged
 
 if TYPE_CHECKING:
     from haop.drills.report import Report

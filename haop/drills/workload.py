@@ -16,13 +16,13 @@ from typing import Any
 
 import psycopg
 
+from haop.addons.endpoint import running
+from haop.addons.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.clients.postgres.connection import BoundedConnection, Login, error_summary, open_connection
 from haop.core.cluster import Cluster
 from haop.core.project import actor
 from haop.drills import queries
 from haop.drills.ledger import PACE_SECONDS, TRANSACTION_PACE_SECONDS, Ledger, Log, Outcome, lists_of
-from haop.endpoint import running
-from haop.endpoint.config import INNER_PORT, PrimaryEndpoint, ReplicaEndpoint
 from haop.errors import Refused
 from haop.model.config.endpoint import LOOPBACK
 from haop.model.hint import Hint

@@ -4,6 +4,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from haop.addons.endpoint.feature import FEATURE as ENDPOINT
+from haop.addons.pooler.config import poolers
+from haop.addons.pooler.feature import FEATURE as POOLER
 from haop.application import database_service, stopping
 from haop.application.override_record import override_of
 from haop.core.cluster import Cluster
@@ -11,7 +14,6 @@ from haop.core.operations import desired_configuration
 from haop.core.operations.apply import apply
 from haop.core.project import ENV, Project
 from haop.core.state.records import pairing
-from haop.endpoint.feature import FEATURE as ENDPOINT
 from haop.errors import HaopError, Refused
 from haop.file_sync import containers, synced_mounts
 from haop.follow.application import readiness, starting
@@ -21,8 +23,6 @@ from haop.follow.records import CONSENT_TO_START, Consent
 from haop.model.health import commits_wait
 from haop.model.hint import Hint
 from haop.model.service import State
-from haop.pooler.config import poolers
-from haop.pooler.feature import FEATURE as POOLER
 from haop.system.clock import scaled
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress

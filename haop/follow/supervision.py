@@ -10,6 +10,8 @@ from contextlib import closing, suppress
 from dataclasses import asdict, replace
 from typing import Any
 
+from haop.addons.unreplicated.findings import for_switchover
+from haop.addons.unreplicated.survey import survey
 from haop.application import stopping
 from haop.clients.postgres import control
 from haop.core.cluster import Cluster
@@ -32,8 +34,6 @@ from haop.model.status import Reachable
 from haop.peer import channel
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
-from haop.unreplicated.findings import for_switchover
-from haop.unreplicated.survey import survey
 
 _LOG = logging.getLogger("haop.guard")
 _PAUSE_SECONDS, _ACTION_SECONDS = 0.5, 10.0

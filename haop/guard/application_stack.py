@@ -13,6 +13,7 @@ from functools import partial
 from itertools import repeat
 from pathlib import PurePosixPath
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.backup.config import archives
 from haop.clients.postgres import control, replication
 from haop.core.cluster import Cluster, adopted_volume
@@ -22,7 +23,6 @@ from haop.core.operations import down
 from haop.core.project import Project, guard_hold, locks
 from haop.core.project.audit import audited
 from haop.core.state.records.failover import PAUSE_REPLACING, PAUSE_STOPPED
-from haop.endpoint.config import PrimaryEndpoint
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.guard.failed_services import backups_await_up, has_its_role
 from haop.guard.records import STOPPED_WITH_STACK

@@ -10,11 +10,13 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from haop.addons.endpoint.feature import EndpointSupervisor
+from haop.addons.logical.feature import sync_slots_until
+from haop.addons.unreplicated import statistics
 from haop.backup.config import archive_with_files
 from haop.core.cluster import Cluster, trends
 from haop.core.cluster.feature import features
 from haop.core.project import claims, guard_hold, intent, locks, records_of
-from haop.endpoint.feature import EndpointSupervisor
 from haop.errors import HaopError, NoPrimary
 from haop.guard import application_stack, failed_services, own_container, process
 from haop.guard.actions import Actions
@@ -40,14 +42,12 @@ from haop.guard.probes import Probes
 from haop.guard.problems import Problems, run_supervised
 from haop.guard.process import GuardLock
 from haop.guard.stops import Stops
-from haop.logical.feature import sync_slots_until
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.model.status import NoAnswer
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
-from haop.unreplicated import statistics
 
 _LOG = logging.getLogger(__name__)
 # The loop's interval when idle. A missed probe, an exit or a changed answer wakes it at once.

@@ -14,6 +14,7 @@ from typing import NamedTuple, TypeAlias
 
 import psycopg
 
+from haop.addons.pooler import feature as pooler
 from haop.backup import commands as backup
 from haop.backup.repository import Health
 from haop.clients.postgres import examine, observe, stats
@@ -39,7 +40,6 @@ from haop.model.text import one_line
 from haop.monitoring import expected, messages, tracker
 from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.observation import Observation
-from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK, scaled
 
 _ANSWER_SECONDS, _LOGIN_SECONDS = 2.0, 15.0

@@ -2,14 +2,14 @@
 
 from typing import Any
 
+from haop.addons.endpoint.config import to_primary
+from haop.addons.pooler.config import poolers
 from haop.backup.config import archives
 from haop.clients.docker.examination import DATA_DIRECTORY
 from haop.core.project import Secrets
-from haop.endpoint.config import to_primary
 from haop.model.config.hosts import HostSpec
 from haop.model.config.spec import ClusterSpec
 from haop.monitoring.config import service_name
-from haop.pooler.config import poolers
 
 DISK = "disk"
 

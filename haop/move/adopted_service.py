@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from haop.addons.endpoint import rehearsal, running
 from haop.application import (
     override_file,
     override_record,
@@ -13,7 +14,6 @@ from haop.application import (
 from haop.application.records import HOSTS_OVERRIDE
 from haop.core.cluster import Cluster
 from haop.core.project import Project
-from haop.endpoint import rehearsal, running
 from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.service import Endpoint

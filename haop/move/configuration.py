@@ -6,6 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from haop.addons.pooler.config import Pooler
 from haop.application import gitignore
 from haop.backup.config import Archive, Offsite
 from haop.clients.postgres.accounts import Accounts
@@ -20,7 +21,6 @@ from haop.model.config.drills import Objectives
 from haop.model.config.endpoint import EVERY_ADDRESS, LOOPBACK, PORT, ProxySpec
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS
 from haop.model.config.spec import ClusterSpec
-from haop.pooler.config import Pooler
 
 _STAYS = "it keeps running in the old project, and uses the new cluster"
 _OF_THE_MACHINE = "only the nodes of one machine can have it"

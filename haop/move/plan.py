@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from haop.addons.unreplicated import unlogged
 from haop.core.cluster import Cluster
 from haop.core.operations.init import ALLOW_REMARK
 from haop.core.project import CONFIG, differences, moved
 from haop.model.config.spec import Durability
 from haop.move import checks, services
 from haop.move.stage import Stage, stage_of
-from haop.unreplicated import unlogged
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

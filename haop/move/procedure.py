@@ -7,6 +7,7 @@ whose last WAL record the new one must have, until the new one is promoted. The 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
+from haop.addons.endpoint import network
 from haop.application import database_service
 from haop.clients.postgres import examine
 from haop.clients.postgres.connection import connected
@@ -22,7 +23,6 @@ from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.core.state.records import replacement
 from haop.core.state.records.failover import PAUSE_REPLACING
 from haop.core.state.records.move import Arrival, Departure
-from haop.endpoint import network
 from haop.errors import HaopError, Refused
 from haop.file_backup import setup as file_backup
 from haop.model.lsn import Lsn

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
 
+from haop.addons.endpoint import network
+from haop.addons.pooler.config import poolers
 from haop.backup import post_restore
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.clients.docker import compose, helpers
@@ -10,7 +12,6 @@ from haop.core.cluster import Cluster
 from haop.core.project import Project, moved
 from haop.core.runtimes.hosts import ssh
 from haop.core.runtimes.hosts.runtime import HostsRuntime
-from haop.endpoint import network
 from haop.errors import CommandFailed, HaopError, HostUnreachable
 from haop.file_backup.records import SELECTION
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME
@@ -19,7 +20,6 @@ from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM
 from haop.model.config.spec import ClusterSpec, node_image, platform_of
 from haop.model.service import Kind, Service, State
 from haop.monitoring.config import notifiers, service_name
-from haop.pooler.config import poolers
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 

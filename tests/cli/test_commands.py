@@ -21,6 +21,7 @@ import pytest
 import typer.main
 
 import haop as package
+from haop.addons.web.config import Web
 from haop.cli.app import app
 from haop.cli.dialogue import Terminal, warning_if_interrupted
 from haop.clients.postgres.connection import Login
@@ -28,7 +29,6 @@ from haop.core.cluster import Cluster
 from haop.core.project import intent, load
 from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
-from haop.web.config import Web
 from tests import support
 from tests.conftest import RUNTIMES, Haop, require_compose
 

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.addons.web import demo
 from haop.core.runtimes.local.processes import port_holder
 from haop.system.waiting import wait_until
-from haop.web import demo
 from tests import support
 from tests.conftest import Haop
 

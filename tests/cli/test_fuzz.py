@@ -22,10 +22,10 @@ from hypothesis import HealthCheck, example, given, seed, settings
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
+from haop.addons.connect import psql
 from haop.cli.app import app
 from haop.cli.output import console
 from haop.clients.postgres import binaries
-from haop.connect import psql
 from haop.core.runtimes.compose.runtime import ComposeRuntime
 from haop.core.runtimes.local.runtime import LocalRuntime
 from haop.errors import HaopError

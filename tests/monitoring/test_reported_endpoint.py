@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.endpoint import findings
-from haop.endpoint.running import Running
+from haop.addons.endpoint import findings
+from haop.addons.endpoint.running import Running
 from haop.monitoring import hosts
 from tests import support
 from tests.observed import haop_toml

@@ -11,6 +11,7 @@ import psycopg
 import pytest
 from rich.console import Console
 
+from haop.addons.web.config import Passwords, Redis, Web
 from haop.backup.config import Archive
 from haop.cli.output import doctor, show
 from haop.clients.postgres.connection import error_summary
@@ -41,7 +42,6 @@ from haop.model.health import Health
 from haop.model.service import DiskFacts
 from haop.model.settings import PendingSetting
 from haop.system.clock import SYSTEM_CLOCK
-from haop.web.config import Passwords, Redis, Web
 from tests.observed import cluster, finding_codes, haop_toml, primary, slot, standby, unreachable
 
 GB, MB = 2**30, 2**20
@@ -561,9 +561,9 @@ def test_every_finding_of_status_has_its_check() -> None:
         "core/cluster/missing_resources.py",
         "core/operations/lost_state_directory.py",
         "drift/lost_mounts.py",
-        "endpoint/findings.py",
+        "addons/endpoint/findings.py",
         "core/engines/patroni/cuts.py",
-        "logical/findings.py",
+        "addons/logical/findings.py",
         "core/engines/patroni/lag.py",
     )
     status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))

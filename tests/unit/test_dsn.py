@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from psycopg.conninfo import conninfo_to_dict
 
-from haop.connect import formats
+from haop.addons.connect import formats
 from haop.errors import Refused
 from haop.model.service import Endpoint
 

@@ -8,13 +8,13 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
+from haop.addons.endpoint import findings, rehearsal
 from haop.cli.output.move import result
 from haop.clients.docker import helpers
 from haop.core.operations import render
 from haop.core.project import intent, load, moved
 from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.core.state.records.move import Arrival, Departure
-from haop.endpoint import findings, rehearsal
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint
 from haop.move import plan, request

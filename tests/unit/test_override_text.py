@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from haop.addons.endpoint import adopted_service
 from haop.application import database_image, gitignore, markers, override_file, override_text, relocation
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.core import project
 from haop.core.project import rendering
-from haop.endpoint import adopted_service
 from haop.model import named_folder
 from haop.model.config.spec import ClusterSpec
 from tests.observed import haop_toml

@@ -11,6 +11,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 import haop
+from haop.addons.pooler import feature as pooler
 from haop.cli import terminal
 from haop.core.cluster import adopted_volume
 from haop.core.operations import post_restore
@@ -18,7 +19,6 @@ from haop.core.state.records.pairing import Stage
 from haop.errors import ConnectionFailed, HaopError
 from haop.follow import unpairing
 from haop.guard import actions
-from haop.pooler import feature as pooler
 from haop.system import tolerance
 from haop.system.tolerance import tolerated
 

@@ -3,7 +3,7 @@
 import pytest
 
 from haop.upgrade import databases
-from tests.logical.support import LOGICAL, eventually, findings
+from tests.addons.logical.support import LOGICAL, eventually, findings
 from tests.upgrade.support import current, haop, old_cluster, sql, to
 
 _BOUNDS = "SELECT tablename::text, cardinality(histogram_bounds::text::int[]) FROM pg_stats WHERE schemaname = 'public'"

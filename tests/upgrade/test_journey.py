@@ -9,9 +9,11 @@ from contextlib import closing
 import psycopg
 import pytest
 
-from haop.connect import dsn
+from haop.addons.connect import dsn
 from haop.upgrade import records
 from tests import support
+from tests.addons.logical.support import LOGICAL
+from tests.addons.pooler.support import pooler_table
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import await_archived
 from tests.backup.test_offsite import docker_bridge, store  # noqa: F401 - a fixture
@@ -19,9 +21,7 @@ from tests.conftest import SEED
 from tests.failure_points import interrupt
 from tests.guard.conftest import await_healthy, await_primary, await_watching
 from tests.hints import follow_hints
-from tests.logical.support import LOGICAL
 from tests.monitoring.receiver import Receiver
-from tests.pooler.support import pooler_table
 from tests.upgrade.support import current, haop, old_cluster, sql, to
 
 _STEPS = 8

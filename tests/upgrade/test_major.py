@@ -5,8 +5,8 @@ import pytest
 from haop.upgrade import major, records, rehearsal
 from haop.upgrade.conversion import Target
 from tests import support
+from tests.addons.pooler.support import pooler_table
 from tests.guard.conftest import await_healthy, await_primary, await_watching
-from tests.pooler.support import pooler_table
 from tests.upgrade.support import (
     add_name_that_is_not_utf8,
     assert_contents,

@@ -11,10 +11,10 @@ import pytest
 from haop.upgrade import major, rehearsal
 from haop.upgrade.conversion import Target
 from tests import support
+from tests.addons.logical.support import LOGICAL
+from tests.addons.pooler.support import pooler_table
 from tests.guard.conftest import await_watching
 from tests.hints import follow_hints
-from tests.logical.support import LOGICAL
-from tests.pooler.support import pooler_table
 from tests.upgrade.support import current, haop, old_cluster, programs, sql, to, upgrade
 
 

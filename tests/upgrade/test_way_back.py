@@ -4,7 +4,7 @@ import pytest
 
 from haop.upgrade import records
 from tests import support
-from tests.logical.support import eventually
+from tests.addons.logical.support import eventually
 from tests.upgrade.support import assert_contents, current, fill, haop, old_cluster, sql, to, upgrade, writing
 
 

@@ -126,9 +126,9 @@ def up(
         show(status.result(cluster.project.spec, rollback.guarded(cluster, terminal, start, recover=start)), as_json)
         return
     if from_backup:
+        from haop.addons.unreplicated import unlogged
         from haop.backup.request import up_from_backup
         from haop.cli.output import restore
-        from haop.unreplicated import unlogged
 
         if container := cluster.project.spec.container:
             question = f"This stops {container}, and moves any data that it has into a volume."
@@ -218,9 +218,9 @@ def down(
       haop down
       haop down --volumes --yes
     """
+    from haop.addons.unreplicated import unlogged
     from haop.cli.output.cluster import stopped
     from haop.core.operations import down as operation
-    from haop.unreplicated import unlogged
 
     cluster, terminal = open_cluster(ctx, changing="down"), Terminal(yes)
     if volumes:

@@ -97,8 +97,8 @@ def psql(
       haop psql -d wiki -U reports
       haop psql < changes.sql
     """
+    from haop.addons.connect import login
     from haop.cli import psql_session
-    from haop.connect import login
 
     cluster, given = _open_as_same_user(ctx), ctx.meta[_PSQL_OPTIONS]
     chosen = login.choose(
@@ -184,9 +184,9 @@ def dsn(
       psql "$(haop dsn)"
       (set -a; eval "$(haop dsn --read --format env --show-password)"; pg_dump > shop.sql)
     """
+    from haop.addons.connect import formats
+    from haop.addons.connect.dsn import ROUTES, chosen, for_remote_client
     from haop.cli.output.dsn import result
-    from haop.connect import formats
-    from haop.connect.dsn import ROUTES, chosen, for_remote_client
 
     if script is not None and (as_json or origin == "network"):
         raise Refused("--script prints a script for another machine", hint="omit --json and --from network")

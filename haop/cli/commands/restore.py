@@ -236,11 +236,11 @@ def copy(
       haop copy ../rehearsal --offsite --to-time "2026-01-31 12:00"
       haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
+    from haop.addons.unreplicated import unlogged
     from haop.backup import staging_cluster, vacuum
     from haop.backup.request import start_staging_cluster
     from haop.cli.output import restore as results
     from haop.core.operations.init import InitOptions
-    from haop.unreplicated import unlogged
 
     request = restore_options.request(
         to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
@@ -276,9 +276,9 @@ def _listing_command(tables: Sequence[str], database: str | None) -> str:
 def _restore_cluster(
     cluster: "Cluster", target: "Target", keep_sequences: bool | None, *, accept_loss: bool, dry_run: bool, yes: bool
 ) -> None:
+    from haop.addons.unreplicated import unlogged
     from haop.backup import request, restore
     from haop.cli.output import restore as results
-    from haop.unreplicated import unlogged
 
     plan = restore.plan(cluster, target, Terminal(), accept_loss=accept_loss)
     shown = _warn(plan.recovery.remarks)

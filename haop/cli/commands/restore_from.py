@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from haop.addons.unreplicated import unlogged
 from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
 from haop.cli.commands import store_options
@@ -22,7 +23,6 @@ from haop.lost_machine import command, files, plan, stored, whole_application
 from haop.lost_machine.files import FileRestore
 from haop.lost_machine.whole_application import ApplicationStart
 from haop.system.tolerance import tolerated
-from haop.unreplicated import unlogged
 
 _REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
 _START = {

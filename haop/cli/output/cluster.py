@@ -5,9 +5,9 @@ from itertools import chain
 
 from rich.text import Text
 
+from haop.addons.connect import dsn
 from haop.cli.output import Part, Result, status, styled
 from haop.cli.output.setup import git_clean_warning
-from haop.connect import dsn
 from haop.core.cluster import Cluster
 from haop.core.operations import render, salvage
 from haop.core.operations.status import Assessment

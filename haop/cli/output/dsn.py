@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from itertools import chain
 
+from haop.addons.connect.formats import Target, remarks
 from haop.cli.output import Result, styled, verbatim
-from haop.connect.formats import Target, remarks
 from haop.core.cluster import Cluster
 
 

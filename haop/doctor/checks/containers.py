@@ -4,10 +4,10 @@ import re
 from collections.abc import Collection, Iterator
 from functools import partial
 
+from haop.addons.endpoint.config import PrimaryEndpoint
 from haop.doctor.check import Group, Results, checking, error, info, warning
 from haop.doctor.checks.settings import is_loopback
 from haop.doctor.facts import Facts
-from haop.endpoint.config import PrimaryEndpoint
 from haop.features import sidecars_with_data
 from haop.model.config.sections import image_layout
 from haop.model.config.sidecar import LINK

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from haop.addons.pooler import feature as pooler
 from haop.agent import maintenance
 from haop.core.cluster import limits
 from haop.doctor.check import Group, Results, checking, info, warning
@@ -14,7 +15,6 @@ from haop.model.diagnosis import ServerFacts
 from haop.model.finding import Gap, Severity
 from haop.model.hint import Hint, quote_identifier, superuser_sql
 from haop.model.settings import SUPERUSER
-from haop.pooler import feature as pooler
 from haop.system.clock import SYSTEM_CLOCK
 
 ORDINARY_ROLE = Path(__file__).parents[1] / "sql" / "ordinary_role.sql"

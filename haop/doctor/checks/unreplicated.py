@@ -1,4 +1,4 @@
-"""Checks of what a standby does not have; `haop/unreplicated/findings.py` has the rules."""
+"""Checks of what a standby does not have; `haop/addons/unreplicated/findings.py` has the rules."""
 
 from haop.doctor.check import Check, Group, Results
 from haop.doctor.facts import Facts

@@ -3,14 +3,14 @@
 import signal
 from contextlib import suppress
 
+from haop.addons.endpoint.config import PrimaryEndpoint
+from haop.addons.endpoint.running import Running
 from haop.core.cluster import Cluster
 from haop.core.project import guard_hold
 from haop.drills import queries, workload
 from haop.drills.ledger import Source
 from haop.drills.scenarios.base import Drill
 from haop.drills.stage import Stage
-from haop.endpoint.config import PrimaryEndpoint
-from haop.endpoint.running import Running
 from haop.errors import HaopError
 from haop.guard import process
 from haop.model.service import State

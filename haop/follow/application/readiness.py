@@ -7,6 +7,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
+from haop.addons.endpoint import adopted_service
 from haop.application import compose_project, logins, override_record, override_text, start_command
 from haop.application.override import Override
 from haop.clients.docker import volumes
@@ -15,7 +16,6 @@ from haop.core.cluster import Cluster
 from haop.core.project import Project
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Pairing
-from haop.endpoint import adopted_service
 from haop.errors import CommandFailed
 from haop.file_sync import findings, sync_status
 from haop.follow.application import coverage, reporting, running_services, service_images

@@ -5,10 +5,10 @@ import pytest
 from haop.backup.choice import Target
 from haop.system.waiting import wait_until
 from tests import support
+from tests.addons.pooler.support import answers, pooler_dsn, pooler_table
 from tests.backup.support import await_archived, restored_rows, take_backup, with_repository, write
 from tests.core.compose import stacks
 from tests.core.compose.test_lifecycle import SCRIPTS, await_health, with_scripts
-from tests.pooler.support import answers, pooler_dsn, pooler_table
 
 
 @pytest.fixture(scope="module")

@@ -45,7 +45,7 @@ def test_hooks_of_features_import_nothing_that_only_some_commands_need() -> None
         "from haop.model.config.deployment import HOSTS; features(HOSTS); print(*sys.modules)"
     )
     modules = {*run((sys.executable, "-P", "-c", script)).stdout.split()}
-    assert "haop.logical.feature" in modules
+    assert "haop.addons.logical.feature" in modules
     assert {*NEVER_NEEDED, "cryptography"} & modules == set()
 
 

@@ -13,8 +13,8 @@ from haop.core.cluster import Cluster
 from haop.core.project import load
 from haop.system.waiting import wait_until
 from tests import support
+from tests.addons.pooler.support import answers, pooler_table
 from tests.conftest import Haop, require
-from tests.pooler.support import answers, pooler_table
 
 DECLARED = """
 [[databases]]

@@ -9,9 +9,9 @@ from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Severity
 from haop.system.waiting import wait_until
 from tests import support
+from tests.addons.pooler.support import connect, pooler_dsn, pooler_table
 from tests.backup import support as backups
 from tests.guard.conftest import await_watching
-from tests.pooler.support import connect, pooler_dsn, pooler_table
 from tests.releases.versions import baseline_exit_code, baseline_findings
 
 OWN = "haop_maintenance"

@@ -23,8 +23,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from haop.addons.connect import dsn
 from haop.clients.postgres.binaries import PROGRAMS, installation
-from haop.connect import dsn
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.project import load
