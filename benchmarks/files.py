@@ -20,11 +20,11 @@ from benchmarks.changes import resident
 from benchmarks.figures import TABLES, Cell, record
 from benchmarks.stack import Stack, running
 from benchmarks.timing import HAOP
+from haop.backup.files import commands
+from haop.backup.files.status import StatusStore
 from haop.cli.dialogue import Terminal
 from haop.core.cluster import Cluster
 from haop.core.project import load
-from haop.file_backup import commands
-from haop.file_backup.status import StatusStore
 from haop.guard import config as guard
 from haop.system.waiting import wait_until
 from tests import support

@@ -36,12 +36,19 @@ FEATURES = [
     "haop.drift",
     "haop.application",
     "haop.file_sync",
-    "haop.file_backup",
+    "haop.backup.files",
     "haop.protect",
     "haop.lost_machine",
 ]
 # The features whose hooks also work on a server that haop only observes.
-OF_ANY_SERVER = ("haop.guard", "haop.drills", "haop.backup", "haop.monitoring", "haop.file_backup", "haop.lost_machine")
+OF_ANY_SERVER = (
+    "haop.guard",
+    "haop.drills",
+    "haop.backup",
+    "haop.monitoring",
+    "haop.backup.files",
+    "haop.lost_machine",
+)
 
 
 def feature_modules(name: str, among: Iterable[str] | None = None) -> list[ModuleType]:

@@ -22,12 +22,12 @@ from haop.application import (
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.application.records import HOSTS_OVERRIDE
+from haop.backup.files.feature import FEATURE as FILE_BACKUP
 from haop.core.cluster import Cluster
 from haop.core.operations import join, render, status
 from haop.core.operations.apply import apply
 from haop.core.project import CONFIG, ENV, Project, audit, load, locks, migration, moved, unfinished
 from haop.errors import Refused
-from haop.file_backup.feature import FEATURE as FILE_BACKUP
 from haop.system.programs import defer_signals
 from haop.system.progress import Progress
 

@@ -65,7 +65,7 @@ class Archive(Sidecar):
     try_seconds: float = 7 * _DAY
     zero_loss: bool = False
     accept_same_disk: bool = False  # the repository may share the database's disk
-    files: bool = False  # of the application: see `haop.file_backup`
+    files: bool = False  # of the application: see `haop.backup.files`
     files_seconds: float = 3600.0
     exclude: tuple[str, ...] = ()  # mounts, or paths in them
     port: int = 0  # the service does not listen

@@ -14,11 +14,11 @@ from haop.application.omissions import WITH_FILES
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
+from haop.backup.files.records import SELECTION
 from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker.containers import Containers
 from haop.core.project import Project
 from haop.errors import HaopError
-from haop.file_backup.records import SELECTION
 from haop.file_sync import synced_mounts
 from haop.file_sync.records import SyncedMounts
 from haop.follow.application import coverage

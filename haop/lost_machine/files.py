@@ -12,6 +12,11 @@ from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.backup.choice import Target
 from haop.backup.config import archive_with_files
+from haop.backup.files import choice, jobs, restore
+from haop.backup.files.choice import Choice
+from haop.backup.files.jobs import FileRepository
+from haop.backup.files.manifest import Manifest
+from haop.backup.files.restore import Place
 from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
 from haop.backup.service import as_of
@@ -22,11 +27,6 @@ from haop.core.operations import other_machine
 from haop.core.project import ENV, env_file
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
-from haop.file_backup import choice, jobs, restore
-from haop.file_backup.choice import Choice
-from haop.file_backup.jobs import FileRepository
-from haop.file_backup.manifest import Manifest
-from haop.file_backup.restore import Place
 from haop.lost_machine.stored import StoredProject
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint

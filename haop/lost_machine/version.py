@@ -8,11 +8,11 @@ from typing import Any
 
 from haop.application import compose_project, images, services
 from haop.application.compose_project import ComposeProject
+from haop.backup.files.code_files import is_code
+from haop.backup.files.manifest import Manifest
 from haop.clients.docker import helpers
 from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
-from haop.file_backup.code_files import is_code
-from haop.file_backup.manifest import Manifest
 from haop.follow import image_transfer
 from haop.follow.application.service_images import SourceImage
 from haop.model.application_report import Image

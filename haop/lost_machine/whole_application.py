@@ -10,13 +10,13 @@ from haop.application import override_file, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.backup.files.manifest import Manifest
+from haop.backup.files.mounts import Application, deployed_override
 from haop.backup.request import WRITABLE
 from haop.core.cluster import Cluster
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Degraded, HaopError
-from haop.file_backup.manifest import Manifest
-from haop.file_backup.mounts import Application, deployed_override
 from haop.file_sync.findings import abridged_list
 from haop.lost_machine import compose_files, plan, version
 from haop.lost_machine.files import FileRestore

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 
 from haop.addons.endpoint import network
 from haop.application import database_service
+from haop.backup.files import setup as file_backup
 from haop.clients.postgres import examine
 from haop.clients.postgres.connection import connected
 from haop.core.cluster import Cluster
@@ -24,7 +25,6 @@ from haop.core.state.records import replacement
 from haop.core.state.records.failover import PAUSE_REPLACING
 from haop.core.state.records.move import Arrival, Departure
 from haop.errors import HaopError, Refused
-from haop.file_backup import setup as file_backup
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
 from haop.move import adopted_service, checks, image, services

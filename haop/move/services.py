@@ -7,13 +7,13 @@ from haop.addons.endpoint import network
 from haop.addons.pooler.config import poolers
 from haop.backup import post_restore
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
+from haop.backup.files.records import SELECTION
 from haop.clients.docker import compose, helpers
 from haop.core.cluster import Cluster
 from haop.core.project import Project, moved
 from haop.core.runtimes.hosts import ssh
 from haop.core.runtimes.hosts.runtime import HostsRuntime
 from haop.errors import CommandFailed, HaopError, HostUnreachable
-from haop.file_backup.records import SELECTION
 from haop.model.config.endpoint import PRIMARY_NAME, REPLICA_NAME
 from haop.model.config.hosts import TUNNEL
 from haop.model.config.sections import HEARTBEAT, NOTIFY_URLS, PROGRAM

@@ -8,9 +8,9 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from haop.backup.files.feature import FEATURE as FILE_BACKUP
 from haop.core.cluster import Cluster, trends
 from haop.errors import HaopError
-from haop.file_backup.feature import FEATURE as FILE_BACKUP
 from haop.guard import failed_services, process
 from haop.guard.lifetime import Lifetime
 from haop.guard.problems import Problems, describe_error, run_supervised

@@ -13,6 +13,7 @@ from haop.adoption.plan import default_name
 from haop.application import compose_project
 from haop.application.adoption_record import AdoptedVolume
 from haop.backup import folder as repository_folder
+from haop.backup.files.mounts import Application
 from haop.backup.layout import IDENTIFIER
 from haop.backup.service import BackupService
 from haop.clients.docker import helpers, volumes
@@ -21,7 +22,6 @@ from haop.clients.docker.engine import translate_errors
 from haop.core.cluster import Cluster
 from haop.core.project import loading, location
 from haop.errors import HaopError, Refused
-from haop.file_backup.mounts import Application
 from haop.model.authentication import ADMIN
 from haop.model.config.container import NODE, ContainerSpec
 from haop.model.config.databases import SQL_NAME

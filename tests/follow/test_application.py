@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from haop.backup.files.jobs import cache_volume
 from haop.core.cluster import Cluster
 from haop.core.project import toml_text
-from haop.file_backup.jobs import cache_volume
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose import stacks

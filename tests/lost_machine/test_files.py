@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.file_backup.application import add_application, described, fill, uploads, write
+from tests.backup.files.application import add_application, described, fill, uploads, write
 from tests.lost_machine.machines import lost_stack, restore
 
 pytestmark = pytest.mark.timeout(1200)

@@ -18,6 +18,7 @@ from typer.testing import CliRunner
 
 from haop.application.adoption_record import AdoptionRecord
 from haop.backup.changes.model import Columns, Listing, Query, Unread
+from haop.backup.files.records import Status
 from haop.backup.repository import Lineage, parse
 from haop.backup.store.setup import StoreResult
 from haop.check.results import CheckReport, Reading, TableName, Unreadable
@@ -53,7 +54,6 @@ from haop.drills.ledger.records import Restoration
 from haop.drills.series import Series, Suite
 from haop.drills.summary import AnomalousRow
 from haop.errors import NoPrimary
-from haop.file_backup.records import Status
 from haop.follow.application.readiness import Problem, Readiness
 from haop.follow.drill import FollowerDrillResult
 from haop.model.application_report import FilesReport, FileSyncStatus

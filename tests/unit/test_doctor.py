@@ -544,7 +544,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "drift/findings.py",
         "core/operations/desired_configuration.py",
         "follow/application/coverage.py",
-        "file_backup/findings.py",
+        "backup/files/findings.py",
         "backup/gaps.py",
         "backup/store/changes.py",
         "file_sync/findings.py",

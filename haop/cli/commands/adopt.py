@@ -228,8 +228,8 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
 
 def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
     from haop.adoption.facts import AdoptionPlan
+    from haop.backup.files.mounts import Application
     from haop.core.project import load_folder
-    from haop.file_backup.mounts import Application
     from haop.model.config.spec import node_image
     from haop.protect.plan import application_of
 

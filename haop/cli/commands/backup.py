@@ -61,7 +61,7 @@ def take(
 
 
 def _take_snapshot(cluster: "Cluster", name: str, *, full: bool = False) -> None:
-    from haop.file_backup import commands as files
+    from haop.backup.files import commands as files
 
     if summary := files.take_snapshot(cluster, name, Terminal(), full=full):
         show(summary)
@@ -85,8 +85,8 @@ def list_backups(
       haop backup list --offsite
     """
     from haop.backup import commands
+    from haop.backup.files import commands as files
     from haop.cli.output import backup as results
-    from haop.file_backup import commands as files
     from haop.system.clock import SYSTEM_CLOCK
     from haop.upgrade import configuration
 
@@ -124,7 +124,7 @@ def verify(
       haop backup verify
     """
     from haop.backup import commands
-    from haop.file_backup import commands as files
+    from haop.backup.files import commands as files
 
     cluster = open_cluster(ctx)
     verified, problems = commands.verify(cluster, ids or (), Terminal())
@@ -187,8 +187,8 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
       haop backup prune --yes
     """
     from haop.backup import commands
+    from haop.backup.files import commands as files
     from haop.backup.service import BackupService
-    from haop.file_backup import commands as files
 
     def ask(expired: "Sequence[str]") -> None:
         Terminal(yes).confirm(f"Remove the backups {', '.join(expired)}?")

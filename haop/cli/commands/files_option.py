@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from haop.backup.config import Archive
+from haop.backup.files import commands, plan, setup
+from haop.backup.files.mounts import Application
 from haop.cli.dialogue import Terminal
 from haop.cli.output import Result, show
 from haop.core.cluster import Cluster
@@ -13,8 +15,6 @@ from haop.core.operations import render
 from haop.core.operations.apply import save_edits
 from haop.core.project import Edit, load
 from haop.errors import Refused
-from haop.file_backup import commands, plan, setup
-from haop.file_backup.mounts import Application
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.system.dialogue import on_interrupt

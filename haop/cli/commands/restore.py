@@ -293,7 +293,7 @@ def _restore_cluster(
 
 
 def _restore_path(ctx: typer.Context, path: str, target: "Target", *, dry_run: bool) -> None:
-    from haop.file_backup import single_path
+    from haop.backup.files import single_path
     from haop.model.text import one_line
 
     with single_path.plan(open_cluster(ctx), path, folder(ctx), target, Terminal()) as planned:

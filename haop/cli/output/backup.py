@@ -6,10 +6,10 @@ from typing import TypeAlias
 
 from rich.table import Table
 
+from haop.backup.files.records import Status
 from haop.backup.previous_version import copy_command
 from haop.backup.repository import Backup, Lineage, Repository, local_time
 from haop.cli.output import Part, Result, styled
-from haop.file_backup.records import Status
 from haop.model.text import elapsed, size
 
 Images: TypeAlias = Mapping[int, str]  # that `haop copy` needs for the backups of earlier major versions

@@ -13,11 +13,11 @@ from typing import Self
 import psycopg
 from psycopg.conninfo import make_conninfo
 
+from haop.backup.files import setup as file_backup
+from haop.backup.files.jobs import cache_volume
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions
 from haop.core.project import load
-from haop.file_backup import setup as file_backup
-from haop.file_backup.jobs import cache_volume
 from haop.move import successor
 from haop.system.files import built_image_tag, shipped
 from haop.system.programs import run

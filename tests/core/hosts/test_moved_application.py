@@ -14,9 +14,9 @@ from functools import partial
 
 import pytest
 
+from haop.backup.files.status import StatusStore
 from haop.core.project import guard_hold, locks, toml_text
 from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
-from haop.file_backup.status import StatusStore
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import cleaned_up

@@ -1,0 +1,130 @@
+"""Chooses the snapshots whose files fit the database at a recovery target. Pure."""
+
+import math
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from itertools import zip_longest
+
+from haop.backup import choice
+from haop.backup.choice import Route, Target
+from haop.backup.files.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
+from haop.backup.repository import Repository, local_time
+from haop.model.lsn import Lsn
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """The snapshot to restore, and the one after it."""
+
+    snapshot: Snapshot
+    following: Snapshot | None = None
+    until: float | None = None  # the target's time; None for an LSN, whose time only the WAL has
+    is_exact: bool = False  # the snapshot was taken for the target
+
+    @property
+    def is_late(self) -> bool:
+        """Whether no snapshot is older than the target."""
+        return not self.is_exact and self.until is not None and self.until < self.snapshot.began
+
+    def remarks(self) -> Iterator[str]:
+        """Yield how the files may differ from those at the target."""
+        began, until = self.snapshot.began, self.until
+        if REPAIRED in self.snapshot.tags:
+            yield "this snapshot was damaged: some of its files are missing or incomplete"
+        if self.is_exact:
+            return
+        if self.is_late:
+            yield f"no snapshot is older than the target, so the files are those of {moment(began)}"
+            return
+        period = f"from {moment(began)} to the target"
+        if until is not None:
+            period = f"from {moment(began)} to {moment(until)} ({math.ceil((until - began) / 60)} min)"
+        if self.following:
+            yield (
+                f"some uploads {period} may be missing: the next snapshot adds those in data mounts that do not look "
+                f"like code, and that were unchanged at {moment(self.following.began)}"
+            )
+        else:
+            yield f"uploads and other changes of files {period} may be missing"
+
+
+def moment(seconds: float) -> str:
+    """Format seconds since 1970 in the operator's time zone."""
+    return local_time(datetime.fromtimestamp(seconds, UTC))
+
+
+def of_cluster(snapshots: Sequence[Snapshot], cluster_id: str | None, begun: datetime | None) -> list[Snapshot]:
+    """Return a cluster's own snapshots, and those of its predecessors.
+
+    A rehearsal and a lost machine that has returned write to the same store. `begun` is the start of its line.
+    """
+    first = min((each.began for each in snapshots if each.cluster_id == cluster_id), default=None)
+    starts = filter(None, (first, begun.timestamp() if begun and cluster_id else None))
+    start = max(starts, default=math.inf)
+    last = max((each.began for each in snapshots if each.cluster_id == cluster_id and PAIRED in each.tags), default=0)
+
+    def is_predecessor(other: Snapshot) -> bool:  # a source and its follower take turns
+        return other.began < (max(start, last) if PAIRED in other.tags else start) and REHEARSAL not in other.tags
+
+    return [each for each in snapshots if each.cluster_id == cluster_id or is_predecessor(each)]
+
+
+def at_time(snapshots: Sequence[Snapshot], time: float) -> Choice:
+    """Choose the last snapshot that was complete at a time; else the first one."""
+    index = max((index for index, each in enumerate(snapshots) if each.ended <= time), default=0)
+    following = snapshots[index + 1] if index + 1 < len(snapshots) and snapshots[index].began < time else None
+    return Choice(snapshots[index], following, time)
+
+
+def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repository, end: datetime) -> Choice:
+    """Choose among the snapshots, of which there is at least one. `end` is the time of the latest state.
+
+    Raises:
+        Refused: the database's backups have no such name or LSN.
+    """
+    if target.time:
+        return at_time(snapshots, target.time.timestamp())
+    if target == Target():
+        if backups.ended:  # a later version of the database has the later files
+            return at_time(snapshots, backups.ended.timestamp())
+        followed = {each.tags.get(PREVIOUS) for each in snapshots}
+        last = [each for each in snapshots if each.id not in followed][-1]
+        return Choice(last, until=max(end.timestamp(), last.ended))
+    route = choice.find_route(backups, target, end)
+    if not target.name:
+        limit = backups.ended.timestamp() if backups.ended else math.inf
+        pairs = zip_longest(snapshots, snapshots[1:])
+        earlier = [each.ended for each, following in pairs if each.began < limit and _precedes(each, following, route)]
+        chosen = at_time(snapshots, max([_known_time(backups, route), *earlier]))
+        return Choice(chosen.snapshot, chosen.following)
+    times = [each.at for each in backups.points if each.name == target.name]
+    time = (times or [each.ended for each in backups.backups if each.id == target.name])[-1].timestamp()
+    own = next((each for each in snapshots if each.tags.get(NAME) == target.name and each.ended >= time), None)
+    return Choice(own, until=time, is_exact=True) if own else at_time(snapshots, time + 1)  # whole seconds are stored
+
+
+def wal_position(snapshot: Snapshot, tag: str = WAL_POSITION) -> tuple[int, Lsn] | None:
+    """Return the timeline and the LSN in a snapshot's tag, if it has that."""
+    with suppress(KeyError, ValueError):
+        timeline, _, lsn = snapshot.tags[tag].partition(":")
+        return int(timeline), Lsn.parse(lsn)
+    return None
+
+
+def _precedes(snapshot: Snapshot, following: Snapshot | None, route: Route) -> bool:
+    """Return whether a snapshot was complete at the route's LSN; of the last one only the start is known."""
+    start = wal_position(snapshot)
+    is_successor = following and following.cluster_id == snapshot.cluster_id
+    end = wal_position(following, PREVIOUS_END) if following and is_successor else None
+    return bool(start and route.lsn and max(start, end or start)[1] <= route.lsn and route.history.has(*start))
+
+
+def _known_time(backups: Repository, route: Route) -> float:
+    """Return the latest time that certainly precedes the route's LSN."""
+    assert route.lsn
+    points = (
+        each.at for each in backups.points if each.lsn <= route.lsn and route.history.has(each.timeline, each.lsn)
+    )
+    return max([*points, *(each.ended for each in route.backups)]).timestamp()

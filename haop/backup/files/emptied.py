@@ -1,0 +1,75 @@
+"""Notices the mounts that have lost their files since the snapshot before. Pure."""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TypeVar
+
+from haop.backup.files.manifest import Mount
+
+UNKNOWN = 0  # in place of a time; then no snapshot may expire
+_LEFT_OVER = 10  # one file in so many: the application may have written some again, such as a placeholder
+MANY_FILES = 50
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Contents:
+    """What a snapshot has of a mount."""
+
+    name: str
+    targets: tuple[str, ...] = ()  # see `Mount`
+    files: int
+    checksums: tuple[int, ...] = ()  # of the paths of its files, unless those are many
+    at: float = UNKNOWN  # just after the snapshot's end
+    is_data: bool = False
+    excluded: tuple[str, ...] = ()  # its paths that were not counted
+    left_in: str = ""  # the former destination that has the snapshot, after a change of the store
+
+    @property
+    def amount(self) -> str:
+        """The number of files, in words."""
+        return f"{self.files} file{'s' * (self.files != 1)}" if self.at else "many files"
+
+    @property
+    def loss(self) -> str:
+        """The sentence which says that the mount has lost these files."""
+        time = f" at {datetime.fromtimestamp(self.at, UTC):%Y-%m-%d %H:%M:%S} UTC" if self.at else ""
+        return f"{self.name} had {self.amount}{time}, and was emptied"
+
+
+Named = TypeVar("Named", bound=Contents | Mount)
+
+
+def successor(earlier: Contents, present: Sequence[Named]) -> Named | None:
+    """Return the mount of the same name, or else the one that a service has in its place."""
+    same_name = [each for each in present if each.name == earlier.name]
+    same_place = [each for each in present if not {*each.targets}.isdisjoint(earlier.targets)]
+    return next(iter(same_name + same_place), None)
+
+
+def since(before: Iterable[Contents], present: Sequence[Contents], missing: Collection[str]) -> list[Contents]:
+    """Return the contents that are lost. `missing` are the names of the selected mounts that do not exist."""
+
+    def is_lost(earlier: Contents) -> bool:
+        if not (now := successor(earlier, present)):  # a deployment may drop a mount of code or settings
+            return earlier.is_data or earlier.name in missing
+        if now.files and not earlier.is_data:
+            return False
+        is_excluded = earlier.at and not {*now.excluded} <= {*earlier.excluded}
+        # As many files with other names are a rotation, as of dumps.
+        are_all_new = (
+            bool(earlier.checksums) and now.files < earlier.files and {*now.checksums}.isdisjoint(earlier.checksums)
+        )
+        return (are_all_new or now.files <= earlier.files // _LEFT_OVER) and not is_excluded
+
+    return [*filter(is_lost, before)]
+
+
+def still_lacking(lost: Iterable[Contents], present: Sequence[Contents]) -> list[Contents]:
+    """Return the lost contents whose mounts have fewer files than then."""
+    return [each for each in lost if not (now := successor(each, present)) or now.files < each.files]
+
+
+def of_names(names: Iterable[str]) -> tuple[Contents, ...]:
+    """Return the contents of the mounts that 0.5.0 has seen with many files; it did not record when."""
+    return tuple(Contents(name=name, files=MANY_FILES) for name in names)

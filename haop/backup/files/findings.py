@@ -1,0 +1,88 @@
+"""The findings about the backup of the application's files. Pure."""
+
+import shlex
+from collections.abc import Iterator
+
+from haop.backup.files.choice import moment
+from haop.backup.files.emptied import Contents
+from haop.backup.files.mounts import new_mounts_hint
+from haop.backup.files.records import Status
+from haop.backup.files.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST
+from haop.model.finding import Finding, Severity
+from haop.model.hint import Hint
+from haop.model.text import elapsed_seconds
+
+_GRACE_SECONDS = 900
+_PROBLEMS = {
+    SNAPSHOT: ("the application's files were not backed up", "haop backup"),
+    INCOMPLETE: ("the newest snapshot of the application's files is not complete", "haop backup"),
+    PRUNE: ("expired snapshots of the application's files were not removed", "haop backup prune"),
+    TEST: ("the snapshots of the application's files were not tested", "haop backup verify"),
+}
+
+
+def assess(status: Status, interval: float, now: float, *, is_local: bool) -> Iterator[Finding]:
+    """Yield the findings. `is_local`: this machine takes the snapshots."""
+    where = "" if is_local else f"on {status.machine or 'the machine of the application'}: "
+    for job, (consequence, command) in _PROBLEMS.items():
+        if problem := status.problems.get(job):
+            yield Finding(
+                code="file-backup-failed",
+                severity=Severity.WARNING,
+                message=f"{consequence}: {problem}",
+                hint=Hint(
+                    f"correct that; or if a mount has changed on purpose, {where or 'run: '}haop up; then: {command}",
+                    "up",
+                )
+                if job in {SNAPSHOT, INCOMPLETE}
+                else f"haop will try again by itself; to try at once, {where or 'run: '}{command}",
+            )
+    for each in {each.name: each for each in sorted(status.emptied, key=lambda each: each.files)}.values():
+        yield Finding(
+            code="file-backup-failed",
+            severity=Severity.WARNING,
+            message=f"{each.loss}; only {each.left_in} has a snapshot with its files, so do not delete that"
+            if each.left_in
+            else f"{each.loss}; haop keeps the last snapshot with its files",
+            hint=emptied_hint(each, where),
+        )
+    if now - max(status.taken_at, status.resumed_at) > 2 * interval + _GRACE_SECONDS:
+        age = f"for {elapsed_seconds(now - status.taken_at)}" if status.taken_at else "yet"
+        yield Finding(
+            code="file-backup-old",
+            severity=Severity.WARNING,
+            message=f"the application's files have not been backed up {age}",
+            hint=Hint(f"{where}haop up; then: haop backup", "up"),
+        )
+    if status.damage:
+        yield Finding(
+            code="file-backup-damaged",
+            severity=Severity.ERROR,
+            message=f"the snapshots of the application's files are damaged: {status.damage}",
+            hint=f"store the files again, {where or 'with: '}haop backup --full",
+        )
+    if status.new_mounts:
+        yield Finding(
+            code="file-backup-new-mount",
+            severity=Severity.WARNING,
+            message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
+            hint=new_mounts_hint(status.new_mounts, where or "run: "),
+        )
+
+
+def emptied_hint(lost: Contents, where: str = "") -> Hint:
+    """Return how to get the files of an emptied mount, and how to end the warning. `where` precedes the command."""
+    time = f'"{moment(lost.at)}"' if lost.at else "TIME"
+    restore = Hint(
+        f"to get a copy of the files, in the application's folder {where or 'run: '}haop restore "
+        f"--path {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
+        "haop acknowledge",
+        "restore",
+    )
+    if not lost.left_in:
+        return restore
+    return Hint(
+        f"put {lost.left_in} and its password back into haop.toml and .env, then: haop up; {restore}",
+        "up",
+        includes=[restore],
+    )

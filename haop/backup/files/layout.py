@@ -1,0 +1,51 @@
+"""The facts from which the mounts are selected. `haop up` stores them, because the guard cannot run Compose."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Self
+
+from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
+from haop.application.declared import ComposeLocation, DeclaredProject
+from haop.application.mount_limits import MountLimits
+from haop.backup.files.records import Selection
+from haop.core.state.record import converted
+
+
+@dataclass(frozen=True, slots=True)
+class _Site(ComposeLocation):
+    earlier_folders: Mapping[str, str]
+
+    def real(self, source: str) -> str:
+        return self.earlier_folders.get(self.locate(source)) or ComposeLocation.real(self, source)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Layout:
+    """The application on this machine. The names of the fields, and those within them, are a stored format."""
+
+    project: ComposeProject
+    deployed_at: float = 0  # when the container that has named the project was created
+    declared: DeclaredProject  # each service with only its image and its volumes
+    database: str  # the service
+    data: DataDirectory
+    limits: MountLimits
+    users: Mapping[str, tuple[int, ...]]  # of each service
+    anonymous: tuple[str, ...] = ()  # the volumes that services without a container will get from their images
+    inputs: tuple[str, ...] = ()  # the files that Compose reads; a variable of the operator's shell may name one
+    # By a mount's path: the folder that a running container still has, although that path now leads to another one.
+    earlier_folders: Mapping[str, str] = field(default_factory=dict)
+    user: int  # the operator
+    group: int
+    home: str
+    own_folder: str  # the name of haop's project folder
+
+    @classmethod
+    def of(cls, selection: Selection) -> Self | None:
+        """Return the facts behind a selection; None if 0.5.0 has made it."""
+        return converted(selection.layout, cls) if selection.layout else None
+
+    @property
+    def site(self) -> ComposeLocation:
+        """The place of the Compose project, whose mounts lead to the folders that the containers have."""
+        return _Site(self.project.folder, self.project.name, self.earlier_folders)

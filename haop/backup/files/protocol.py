@@ -1,0 +1,157 @@
+"""The jobs of the container that runs restic, and their results. Both sides always have the same code.
+
+The container reads its job from a file. Each line that it prints is JSON, with "progress", "result" or "error".
+A container that is shared then waits for a further job.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from haop.backup.files.emptied import Contents
+from haop.backup.files.manifest import Manifest
+
+WORK = "/work"  # a volume that is deleted with the container
+# The mark is written after the file, and has the job's number. The worker must not delete a mark: Docker sets the
+# owner of a file after writing it, and fails if the file is gone.
+JOB_FILE, JOB_MARK = "job.json", "job-{number}.complete"
+CACHE, BACKUPS, HOST = "/cache", "/backups", "/host"  # mount points
+STAGING = ".haop-restore"  # in a mount, while a restore downloads its files
+# The tags of a snapshot, as KEY=VALUE. restic adds `REPAIRED`.
+NAME, PAIRED, REHEARSAL, REPAIRED = "name", "paired", "rehearsal", "repaired"
+REPLACES = "replaces"  # the ID of an attempt whose manifest lacks problems; a store may refuse to delete it
+PREVIOUS = "previous"  # the ID of the snapshot before it: after a correction of the clock, that has a later time
+WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start, and at the end of the one before it
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Store:
+    """The address and the secrets of an offsite store; see `Offsite`."""
+
+    path: str
+    sftp: str
+    host_keys: tuple[str, ...]
+    endpoint: str
+    region: str
+    upload_kibibytes: int  # per second; 0: no limit
+    key_id: str = field(repr=False)
+    key: str = field(repr=False)
+    password: str = field(repr=False)
+    as_of: str = ""  # RFC 3339: read the objects' versions of this time
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """A snapshot as restic lists it. Times are seconds since 1970."""
+
+    id: str
+    began: float
+    ended: float
+    cluster_id: str  # restic's "host"
+    tags: Mapping[str, str] = field(default_factory=dict)
+    files: int = 0
+    bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Take:
+    """Take a snapshot. The result is `Taken`."""
+
+    manifest: Manifest
+    skipped: tuple[str, ...]  # paths of the snapshot
+    excluded: tuple[tuple[str, str], ...]  # a mount's path, and a pattern below it
+    tags: Mapping[str, str]
+    known_sqlite_files: tuple[str, ...]
+    examined_at: float  # a file that has not changed since then is SQLite's only if it is known
+    contents: tuple[Contents, ...] = ()  # see `Status`
+    emptied: tuple[Contents, ...] = ()  # likewise
+    missing: tuple[str, ...] = ()  # the names of the selected mounts that do not exist
+    rereads: bool = False  # also unchanged files
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Taken:
+    snapshot: str  # its ID
+    files: int
+    bytes: int
+    sqlite_files: tuple[str, ...]
+    contents: tuple[Contents, ...]
+    emptied: tuple[Contents, ...]  # since the snapshot before
+    lacking: tuple[Contents, ...]  # of these and of the earlier ones: those whose files are not back
+    problems: tuple[str, ...]  # with single files
+    refuses_deletion: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Prune:
+    """Remove the expired snapshots. The result is their number."""
+
+    keep_seconds: float
+    minimum: int  # of the database's backups
+    moments: tuple[float, ...] | None  # that stay beyond `keep_seconds`; None: the backups in `BACKUPS` decide
+    held: tuple[float, ...] = ()  # further such moments: the last ones at which mounts had their files
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """Verify the repository. The result describes the damage, or is empty."""
+
+    reads_all: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """Drop damaged data, so that a snapshot can store it again; or mark the snapshots that still lack data."""
+
+    of_snapshots: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ListSnapshots:
+    """List the snapshots, and read the manifest that a restore will probably need. The result is `Listing`."""
+
+    time: float | None  # of the restore's target; None: unknown, or the latest state
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    snapshots: tuple[Snapshot, ...]  # the oldest first
+    manifests: Mapping[str, Manifest]  # by the snapshot's ID
+
+
+@dataclass(frozen=True, slots=True)
+class ReadManifest:
+    snapshot: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Placement:
+    """Where a mount of a snapshot goes."""
+
+    path: str  # in the snapshot
+    folder: str  # in the container
+    file_name: str = ""  # in that folder, for a single file
+    only: str = ""  # a path relative to the mount
+    other_name: str = ""  # for `only`, if that exists
+    closed: tuple[str, ...] = ()  # paths relative to the mount that are the database's today
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Restore:
+    """Restore files without replacing any. The result is `RestoredFiles`."""
+
+    manifest: Manifest
+    placements: tuple[Placement, ...]
+    snapshot: str
+    following: str | None  # the snapshot whose new files are added
+    until: float  # if they are older than this
+    only_additions: bool
+    is_resumable: bool  # a failure leaves the downloads for the next attempt
+    user: int  # this machine's operator
+    group: int
+
+
+@dataclass(slots=True, kw_only=True)
+class RestoredFiles:
+    found: bool = False  # whether the snapshots have anything for the placements
+    kept: list[str] = field(default_factory=list)  # paths of the container that have other content, or additional code
+    has_other_name: bool = False

@@ -1,0 +1,77 @@
+"""What the backup of the application's files stores among the records."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+from typing import Any
+
+from haop.backup.files.emptied import Contents
+from haop.backup.files.manifest import Manifest
+from haop.core.state.record import Deleted, Record
+from haop.model.application_report import Image
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """The mounts that are backed up, as `haop up` or a later snapshot has found them."""
+
+    manifest: Manifest  # without what only a snapshot finds
+    private: tuple[str, ...]  # paths within the mounts that are left out, such as the database's data
+    private_prefixes: tuple[str, ...] = ()  # the beginnings of further such paths
+    omitted: Mapping[str, str]  # the other mounts by name, with the reason
+    known: tuple[str, ...]  # the paths and volumes that are no new mounts
+    closed: Mapping[str, str]  # the data, backups and folders of this cluster and of its predecessors
+    databases: tuple[str, ...]  # the names of the mounts of services such as Redis
+    machine: str = ""
+    repository: str | None = None  # the folder for backups on this machine
+    layout: dict[str, Any] = field(default_factory=dict)  # the fields of `Layout`; 0.5.0 did not store them
+
+    def includes(self, location: str) -> bool:
+        """Return whether a path or a volume is backed up, as a mount or as a part of one."""
+        is_below = PurePosixPath(location).is_relative_to
+        return any(is_below(each.location) for each in self.manifest.mounts) and not any(map(is_below, self.private))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Status:
+    """The results of the last jobs. Times are seconds since 1970; 0: never."""
+
+    destination: str = ""
+    machine: str = ""
+    resumed_at: float = 0  # by `haop up`
+    attempted_at: float = 0
+    taken_at: float = 0  # when the newest snapshot began
+    snapshot: str = ""  # its ID
+    checked_at: float = 0
+    pruned_at: float = 0
+    files: int = 0
+    bytes: int = 0
+    wal_at_end: str = ""
+    selection: str = ""  # a digest of the mounts that `haop up` had selected before the newest snapshot
+    latest: Selection | None = None  # the mounts of the newest snapshot
+    versions: Mapping[str, str] = field(default_factory=dict)  # of each service's container at that time
+    images: Mapping[str, Image] = field(default_factory=dict)
+    sqlite_files: tuple[str, ...] = ()
+    filled: tuple[str, ...] = ()  # of 0.5.0, in place of `contents`: the names of the mounts that had many files
+    contents: tuple[Contents, ...] = ()  # of the newest snapshot
+    emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
+    is_paused: bool = False  # the database was last seen with other data than its backups
+    new_mounts: tuple[str, ...] = ()
+    problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
+    damage: str = ""
+    refuses_deletion: bool = False
+
+
+SELECTION = Record(
+    "file-backup.json",
+    Selection,
+    about="The application's folders, volumes and files that are backed up.",
+    deleted=Deleted.WITH_DATA,
+    indented=True,
+)
+STATUS = Record(
+    "file-backup-status.json",
+    Status,
+    about="When the application's files were last backed up, tested and pruned. Over hosts etcd has it.",
+    deleted=Deleted.WITH_DATA,
+)

@@ -1,0 +1,142 @@
+"""Finds the places of a snapshot's mounts on this machine, and restores files there without replacing any."""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import datetime
+from pathlib import Path
+
+from haop.application import data_mounts
+from haop.application.declared import ComposeLocation
+from haop.application.mount_limits import is_below
+from haop.backup.files import jobs
+from haop.backup.files.choice import Choice
+from haop.backup.files.jobs import FileRepository, SharedContainer
+from haop.backup.files.manifest import Manifest, Mount
+from haop.backup.files.mounts import operator_ids
+from haop.backup.files.protocol import Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
+from haop.guard import config as guard
+from haop.system.progress import Progress
+
+Reader = FileRepository | SharedContainer
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A mount of a snapshot, and its path or volume on this machine."""
+
+    mount: Mount
+    location: str
+    labels: Mapping[str, str]  # with which Compose would create the volume
+    only: str = ""  # see `Placement`
+    other_name: str = ""
+    closed: tuple[str, ...] = ()
+
+    @property
+    def is_volume(self) -> bool:
+        return not self.location.startswith("/")
+
+    @property
+    def folder(self) -> str:
+        """The folder or volume in which the restore writes."""
+        return str(Path(self.location).parent) if self.mount.is_file else self.location
+
+
+def list_snapshots(repository: Reader, time: datetime | None, progress: Progress) -> Listing:
+    """List the repository's snapshots for a restore. `time` is that of its target, if the target is a time."""
+    jobs.provide_image(progress)
+    with progress.step("list the snapshots of the files") as report:
+        return repository.run(ListSnapshots(time.timestamp() if time else None), Listing, report)
+
+
+def read_manifest(repository: Reader, listing: Listing, snapshot: Snapshot, progress: Progress) -> Manifest:
+    """Return a snapshot's manifest; from the listing, if that has it."""
+    if snapshot.id in listing.manifests:
+        return listing.manifests[snapshot.id]
+    with progress.step("read the snapshot's list of mounts") as report:
+        return repository.run(ReadManifest(snapshot.id), Manifest, report)
+
+
+def places(manifest: Manifest, site: ComposeLocation) -> list[Place]:
+    """Return the places that Compose would mount, without those that come back as a part of another."""
+    found: list[Place] = []
+    for mount in sorted(manifest.mounts, key=lambda each: each.location):
+        written = site.locate(mount.source)
+        carried = (
+            each.location + mount.location.removeprefix(each.mount.location)
+            for each in found
+            if is_below(mount.location, each.mount.location)
+        )
+        # By the text first: the application may have replaced an inner mount with a link to any folder.
+        if {written, site.real(mount.source)}.isdisjoint(carried):
+            labels = {"com.docker.compose.project": site.project, "com.docker.compose.volume": mount.name}
+            found.append(Place(mount, site.real(mount.source), {} if mount.is_external else labels))
+    return found
+
+
+def mount_points(targets: Sequence[Place]) -> dict[str, str]:
+    """Return the folders and volumes in which a restore writes, each with its path in the container."""
+    return {folder: f"/places/{number}" for number, folder in enumerate({each.folder for each in targets})}
+
+
+def run(
+    repository: Reader,
+    chosen: Choice,
+    manifest: Manifest,
+    targets: Sequence[Place],
+    progress: Progress,
+    *,
+    only_additions: bool = False,
+    is_resumable: bool = False,
+) -> RestoredFiles:
+    """Restore the chosen files into their places. The result's paths are those of this machine."""
+    for place in targets:
+        _create(place)
+    folders = mount_points(targets)
+    user, group = operator_ids(Containers("", None))
+    job = Restore(
+        manifest=manifest,
+        placements=tuple(
+            Placement(
+                path=each.mount.path,
+                folder=folders[each.folder],
+                file_name=Path(each.location).name if each.mount.is_file else "",
+                only=each.only,
+                other_name=each.other_name,
+                closed=each.closed,
+            )
+            for each in targets
+        ),
+        snapshot=chosen.snapshot.id,
+        following=chosen.following.id if chosen.following and chosen.until else None,
+        until=chosen.until or 0,
+        only_additions=only_additions,
+        is_resumable=is_resumable,
+        user=user,
+        group=group,
+    )
+    with progress.step("add the last uploads" if only_additions else "restore the files") as report:
+        done = repository.run(job, RestoredFiles, report, writable=folders)
+    kept = (
+        folder + path.removeprefix(inner)
+        for path in done.kept
+        for folder, inner in folders.items()
+        if is_below(f"{path}/", inner)
+    )
+    return replace(done, kept=sorted(kept))
+
+
+def _create(place: Place) -> None:
+    """Create a volume, or the folders above a path; Docker would give those to root, and open them to all users."""
+    docker, parent = Containers("", None), Path(place.location).parent
+    if place.is_volume:
+        file_workers.ensure_volume(docker, place.location, place.labels)
+        return
+    must_close = place.mount.is_private and not data_mounts.is_private(place.location)
+    with suppress(OSError):
+        parent.mkdir(0o700 if must_close else 0o755, parents=True)
+    if must_close and not os.path.lexists(parent):
+        file_workers.create_private_folder(docker, guard.image()["image"], str(parent), *operator_ids(docker))

@@ -1,0 +1,131 @@
+"""Records the mounts to back up at each `haop up`, and starts and stops what backs them up."""
+
+import logging
+import platform
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+
+from haop.application.mount_names import unused_entries
+from haop.backup.config import Archive, Offsite
+from haop.backup.files import emptied, jobs, mounts, timer
+from haop.backup.files.mounts import Application
+from haop.backup.files.records import SELECTION, Selection, Status
+from haop.backup.files.selection import EXCLUDED
+from haop.backup.files.status import StatusStore, save_selection, saved_selection
+from haop.backup.files.task import INCOMPLETE, Task, latest_selection, with_problem
+from haop.backup.layout import FILE_SNAPSHOTS
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
+from haop.core.cluster import Cluster
+from haop.core.project import CONFIG, Edit, Project, toml_text
+from haop.core.runtimes.hosts import ssh
+from haop.errors import HaopError
+from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+
+_LOG = logging.getLogger(__name__)
+
+
+def config_edit(exclude: Sequence[str], *, is_on: bool) -> Edit:
+    """Return the edit of `haop.toml` that turns the backup of the files on or off."""
+    values = {"files": is_on, **({"exclude": [*exclude]} if exclude else {})}
+    return Edit(CONFIG, partial(toml_text.with_table, table=Archive.name, values=values))
+
+
+def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
+    """Select the application's present mounts, and let the schedule go on with them."""
+    project, store = cluster.project, StatusStore.of(cluster.project)
+    earlier = SELECTION.read(project)
+    if project.spec.hosts and not earlier and (machine := store.read().machine):
+        if machine != platform.node():
+            return  # this machine has joined, and the first one has the files
+        earlier = saved_selection(project)
+    with tolerated("the mounts to back up were not examined"):
+        if application := Application.of(project):
+            selection = mounts.select(
+                application, archive.repository, archive.exclude, latest_selection(cluster) or earlier
+            )
+            SELECTION.write(project, replace(selection, repository=_local_folder(project, archive, earlier)))
+            _report_changes(earlier, selection, archive.exclude)
+            store.update(partial(_with_selection, selection=selection))
+    if task := Task.of(cluster):
+        jobs.provide_image(progress)
+        store.update(partial(_resumed, destination=task.repository.description))
+        if project.spec.hosts:
+            save_selection(project, task.selection)
+            timer.start(task)
+
+
+def hand_over(old: Project, new: Project) -> None:
+    """Let the cluster that replaces another one go on with this machine's mounts and folder for backups."""
+    if selection := SELECTION.read(old):
+        SELECTION.write(new, selection)
+
+
+def stop(project: Project) -> None:
+    """Remove the timer's container, and that of a running job."""
+    docker = Containers("", None)
+    for name in (timer.container_name, jobs.container_name):
+        file_workers.stop(docker, name(project.spec.name))
+
+
+def turn_off(project: Project) -> None:
+    """Stop backing up the files. The snapshots stay."""
+    stop(project)
+    SELECTION.remove(project)
+    file_workers.remove_volume(Containers("", None), jobs.cache_volume(project.spec.name))
+
+
+def _with_selection(status: Status, selection: Selection) -> Status:
+    """Return the status without the mounts that the operator has removed or excluded. An emptied one stays."""
+    chosen = selection.manifest.mounts
+    return replace(
+        status,
+        new_mounts=(),
+        latest=None,
+        selection=status.selection if not status.latest or status.latest.manifest.mounts == chosen else "",
+        filled=tuple(name for name in status.filled if any(each.name == name for each in chosen)),
+        contents=tuple(each for each in status.contents if emptied.successor(each, chosen)),
+    )
+
+
+def _resumed(status: Status, destination: str) -> Status:
+    if status.taken_at and status.destination != destination:
+        message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
+        _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
+    left = (replace(each, left_in=each.left_in or status.destination) for each in status.emptied)
+    held = tuple(replace(each, left_in="") if each.left_in == destination else each for each in left)
+    anew = Status(destination=destination, images=status.images, emptied=held)
+    kept = status if status.destination == destination else anew
+    if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
+        kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")
+    return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0)
+
+
+def _local_folder(project: Project, archive: Archive, earlier: Selection | None) -> str | None:
+    """Return this machine's folder for backups. After a move, the files stay in that of the old cluster."""
+    spec = project.spec
+    if spec.hosts and earlier and earlier.repository:
+        return earlier.repository
+    if not spec.hosts or ssh.is_this_machine(spec.hosts.host(spec.host_of(Archive.name))):
+        return archive.repository
+    if Offsite.name not in spec.sidecars:
+        raise HaopError("the backups are on another host, so the files of this machine need [offsite] in haop.toml")
+    return None
+
+
+def _report_changes(earlier: Selection | None, selection: Selection, exclude: Sequence[str]) -> None:
+    names = [each.name for each in selection.manifest.mounts]
+    for entry in unused_entries(exclude, [*names, *selection.omitted]):
+        _LOG.warning("exclude under [backup] has %s, which names no mount; there are: %s", entry, ", ".join(names))
+    if not earlier:
+        return
+    if added := [each.name for each in selection.manifest.mounts if not earlier.includes(each.location)]:
+        _LOG.warning(
+            "the backup of the files also covers %s; to leave one out: exclude under [backup]", ", ".join(added)
+        )
+    for name, why in selection.omitted.items():
+        if name not in earlier.omitted and why != EXCLUDED:
+            _LOG.warning("not backed up: %s (%s)", name, why)

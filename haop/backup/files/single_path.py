@@ -1,0 +1,173 @@
+"""`haop restore --path`: brings back one file or folder, beside the present one."""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+
+from haop.application.declared import ComposeLocation
+from haop.application.mount_limits import is_below, is_in
+from haop.application.omissions import Omission
+from haop.backup import commands
+from haop.backup.choice import Target
+from haop.backup.config import Archive
+from haop.backup.files import choice, restore
+from haop.backup.files.choice import Choice
+from haop.backup.files.jobs import SharedContainer
+from haop.backup.files.layout import Layout
+from haop.backup.files.manifest import Manifest
+from haop.backup.files.mounts import Application
+from haop.backup.files.records import Selection
+from haop.backup.files.restore import Place
+from haop.backup.files.task import latest_selection, repository_of
+from haop.backup.recovery import Recovery
+from haop.backup.repository import Repository
+from haop.clients.docker import file_workers, volumes
+from haop.clients.docker.containers import Containers
+from haop.core.cluster import Cluster
+from haop.core.project.names import ID_KEY
+from haop.errors import HaopError, Refused
+from haop.guard import config as guard
+from haop.model.hint import Hint
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.progress import Progress
+
+_LONGEST_STEM = 50  # characters of up to four bytes, in a name of at most 255
+
+
+@dataclass(frozen=True, slots=True)
+class PathRestore:
+    """A path, and the snapshot from which it comes."""
+
+    text: str  # as the operator has written it
+    container: SharedContainer
+    chosen: Choice
+    manifest: Manifest
+    place: Place
+
+    def __str__(self) -> str:
+        return f"{self.text} from the snapshot of {choice.moment(self.chosen.snapshot.began)}"
+
+    def run(self, progress: Progress) -> str:
+        """Restore the path, and return where it is. Refuses a path that the snapshot lacks."""
+        place = self.place
+        done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
+        if not done.found:
+            hint = "check the path; for a deleted file, name a time at which it existed: --to-time"
+            raise Refused(f"cannot restore {self}: it has no such path", hint=hint)
+        if done.kept:
+            raise HaopError(f"{done.kept[0]} is in the way", hint="restore that path as a whole")
+        inner = PurePosixPath(place.only).with_name(place.other_name) if done.has_other_name else place.only
+        if place.is_volume:
+            return f"{inner} in the volume {place.location}" if inner else f"the volume {place.location}"
+        return str(Path(place.location, inner))
+
+
+@contextmanager
+def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Progress) -> Iterator[PathRestore]:
+    """Find the snapshot and the place for a path that counts from `base`, or begins with a volume. Changes nothing.
+
+    The plan can run during the block.
+    """
+    if not text.strip():
+        raise Refused("--path: no path is named", hint="for example: --path ./uploads/logo.png")
+    application = Application.of(cluster.project)
+    if not (application and Archive.name in cluster.project.spec.sidecars):
+        raise _no_snapshot_error()
+    today = latest_selection(cluster)
+    project = application.as_deployed(Layout.of(today) if today else None).project
+    site = ComposeLocation(os.path.realpath(project.folder), project.name)
+    # For any other target haop first reads the database's backups, which may take longer than the container waits.
+    predicted = _present_place(today, text, base, site) if target.time or target == Target() else []
+    with closing(SharedContainer(repository_of(cluster), restore.mount_points(predicted))) as container:
+        chosen, manifest = _choose(cluster, container, target, progress)
+        place, only = _find(text, base, [_as_today(each, today) for each in restore.places(manifest, site)])
+        if any(is_in(str(PurePosixPath(place.location, only)), each) for each in _database_paths(today)):
+            raise Refused(
+                f"--path: {text} belongs to PostgreSQL's data", hint="to restore the database, leave out --path"
+            )
+        stamp = f"{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}"
+        other_name = name_beside(Path(place.location, only).name, stamp)
+        if only:
+            place = replace(place, only=only, other_name=other_name)
+        elif _exists(place):
+            place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
+        yield PathRestore(text, container, chosen, manifest, place)
+
+
+def name_beside(name: str, stamp: str) -> str:
+    """Return the name of a restored copy. It keeps its suffix: a web server would show a script without it as text.
+
+    >>> name_beside("config.php", "1"), name_beside(".env", "1")
+    ('config.restored-1.php', '.env.restored-1')
+    """
+    path = PurePosixPath(name)
+    return f"{path.stem[:_LONGEST_STEM]}.restored-{stamp}{path.suffix[:8]}"
+
+
+def _database_paths(today: Selection | None) -> list[str]:
+    return [path for path, why in today.closed.items() if why == Omission.DATABASE_DATA] if today else []
+
+
+def _as_today(place: Place, today: Selection | None) -> Place:
+    """Return the place in the volume that has the mount's name today, and without the database's present paths."""
+    renamed = (each.location for each in (today.manifest.mounts if today else ()) if each.name == place.mount.name)
+    location = next((each for each in renamed if place.is_volume and not each.startswith("/")), place.location)
+    closed = (each.removeprefix(f"{location}/") for each in _database_paths(today) if is_below(each, location))
+    return replace(place, location=location, closed=tuple(closed))
+
+
+def _present_place(today: Selection | None, text: str, base: Path, site: ComposeLocation) -> list[Place]:
+    """Return the place that has the path among today's mounts, if it exists: Docker would create a missing one."""
+    with suppress(Refused):
+        if today:
+            place, only = _find(text, base, restore.places(today.manifest, site))
+            if only and (_exists(place) if place.is_volume else os.path.isdir(place.location)):  # noqa: PTH112 - it never raises
+                return [place]
+    return []
+
+
+def _choose(
+    cluster: Cluster, container: SharedContainer, target: Target, progress: Progress
+) -> tuple[Choice, Manifest]:
+    now, listing = SYSTEM_CLOCK.now(), restore.list_snapshots(container, target.time, progress)
+    if not (snapshots := choice.of_cluster(listing.snapshots, cluster.secrets.values[ID_KEY], None)):
+        raise _no_snapshot_error()
+    if target.time and not int(snapshots[0].began) <= target.time.timestamp() <= now.timestamp():
+        hint = f"the snapshots are from {choice.moment(snapshots[0].began)} to {choice.moment(snapshots[-1].began)}"
+        raise Refused(f"cannot restore files of {choice.moment(target.time.timestamp())}", hint=hint)
+    backups = Repository() if target.time or target == Target() else commands.contents(cluster)
+    if (target.lsn or target.before) and (at := Recovery.plan_for_running(cluster, target, progress).choice.commit):
+        target = Target(time=at)
+    chosen = choice.for_target(snapshots, target, backups, now)
+    return chosen, restore.read_manifest(container, listing, chosen.snapshot, progress)
+
+
+def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
+    """Return the place that has the path, and the path relative to that place."""
+    first, _, rest = os.path.normpath(text).partition("/")
+    for place in places:
+        if place.is_volume and first in {place.mount.name, place.location} and not text.startswith("."):
+            return place, rest
+    path = Path(os.path.normpath(base.resolve() / os.path.expanduser(text)))  # noqa: PTH111 - it never raises
+    for candidate in (os.path.realpath(path), str(path)):
+        for place in sorted(places, key=lambda each: each.location, reverse=True):
+            if is_in(candidate, place.location) and (candidate == place.location or not place.mount.is_file):
+                return place, candidate.removeprefix(place.location).lstrip("/")
+    names = ", ".join(each.mount.name if each.is_volume else each.location for each in places)
+    raise Refused(
+        f"--path: {path} is not backed up", hint=f"name a path of this machine, not of a container, in: {names}"
+    )
+
+
+def _exists(place: Place) -> bool:
+    docker = Containers("", None)
+    if place.is_volume:
+        return volumes.exists(docker.client, place.location)
+    return file_workers.has_folder(docker, guard.image()["image"], place.location)
+
+
+def _no_snapshot_error() -> Refused:
+    hint = Hint("to back them up, set files = true under [backup] in haop.toml; then: haop up", "up")
+    return Refused("there is no snapshot of the application's files", hint=hint)

@@ -1,0 +1,87 @@
+"""Runs the jobs of `protocol.py` and `survey.py` that the container is given, and prints their results."""
+
+import json
+import os
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from dataclasses import asdict
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+from haop.backup.files import protocol
+from haop.backup.files.worker import backend, maintenance, restore, snapshot
+from haop.backup.files.worker.restic import Restic
+from haop.core.state.record import converted
+from haop.errors import HaopError
+from haop.system.waiting import wait_until
+
+_IDLE_SECONDS = 60  # then the command that shares the container was killed
+_SURVEY_SECONDS = 60
+_READING: dict[type, Callable[[Restic, Any], object]] = {
+    protocol.ListSnapshots: restore.list_snapshots,
+    protocol.ReadManifest: restore.read_manifest,
+    protocol.Restore: restore.run,
+    protocol.Check: maintenance.check,
+}
+_WRITING: dict[type, Callable[[Restic, Any], object]] = {
+    protocol.Take: snapshot.take,
+    protocol.Prune: maintenance.prune,
+    protocol.Repair: maintenance.repair,
+}
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("its container was stopped"))  # restic then removes its lock
+    Path(protocol.WORK).chmod(0o700)
+    os.chdir(protocol.WORK)
+    requests = _requests()
+    request = next(requests)
+    store = converted(request["store"], protocol.Store) if request["store"] else None
+    try:
+        if request["kind"] == "Survey":
+            _survey(request["job"])
+            return
+        writes = getattr(protocol, request["kind"]) in _WRITING
+        restic = Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text))
+        while True:
+            kind = getattr(protocol, request["kind"])
+            _send(result=(_READING | _WRITING)[kind](restic, converted(request["job"], kind)))
+            if not request["is_shared"]:
+                return
+            request = next(requests)
+    except (HaopError, OSError) as error:
+        _send(error=str(error))
+
+
+def _survey(job: Any) -> None:
+    """Run the survey with a deadline. A dead NFS server blocks a process until it is killed, and no handler runs."""
+    from haop.backup.files import survey  # noqa: PLC0415 - no other job needs its many imports
+
+    def give_up() -> None:
+        _send(error="a file system with a mount of the application does not answer")
+        os._exit(1)
+
+    deadline = threading.Timer(_SURVEY_SECONDS, give_up)
+    deadline.start()
+    try:
+        _send(result=survey.run(converted(job, survey.Survey)))
+    finally:
+        deadline.cancel()
+
+
+def _requests() -> Iterator[Any]:
+    for number in count():
+        mark = Path(protocol.WORK, protocol.JOB_MARK.format(number=number))
+        wait_until(mark.exists, deadline=_IDLE_SECONDS, pause=0.01, waiting_for="the next job")
+        yield json.loads(Path(protocol.WORK, protocol.JOB_FILE).read_bytes())
+
+
+def _send(**message: object) -> None:
+    sys.stdout.write(json.dumps(message, default=asdict) + "\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,135 @@
+"""Tells restic how to reach its repository.
+
+restic's own backends write each file atomically. rclone is needed to read earlier versions of a bucket, and for a store
+that refuses deletions.
+"""
+
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from haop.backup.files.protocol import BACKUPS, WORK, Store
+from haop.backup.files.worker import rest_server
+from haop.backup.layout import FILE_SNAPSHOTS, IDENTIFIER
+from haop.errors import CommandFailed, HaopError
+from haop.system import programs, state_file
+
+_KEY, _KNOWN_HOSTS, _ASKPASS = (Path(WORK, name) for name in ("key", "known_hosts", "askpass"))
+_REFUSAL = re.compile(r"denied|forbidden|locked|status ?code: 40[1359]", re.IGNORECASE)  # as in offsite_prune.sh
+
+
+@dataclass(frozen=True, slots=True)
+class Backend:
+    """restic's options and variables for one repository."""
+
+    options: tuple[str, ...]
+    environment: Mapping[str, str] = field(repr=False)
+    folder: Path | None = None  # of a repository on this machine
+    refuses_deletion: bool = False
+
+
+def connect(store: Store | None, *, writes: bool) -> Backend:
+    """Return the backend for the store; without one, for the folder of the database's backups."""
+    found = _in_store(store, writes=writes) if store else _in_folder()
+    return found if writes else replace(found, options=(*found.options, "--no-lock"))
+
+
+def _in_folder() -> Backend:
+    """Return the backend of a repository that, like the database's backups beside it, needs no password."""
+    folder = Path(BACKUPS, FILE_SNAPSHOTS)
+    if not (Path(BACKUPS, IDENTIFIER).exists() or folder.exists()):
+        raise HaopError("the folder for backups has no backups: is its disk mounted?")
+    if folder.is_symlink():
+        raise HaopError(f"{FILE_SNAPSHOTS} in the folder for backups is a symbolic link")
+    return Backend(("--insecure-no-password",), {"RESTIC_REPOSITORY": str(folder)}, folder=Path(BACKUPS))
+
+
+def _in_store(store: Store, *, writes: bool) -> Backend:
+    options, environment = _sftp(store) if store.sftp else _s3(store)
+    environment["RESTIC_PASSWORD"] = store.password
+    options += (f"--limit-upload={store.upload_kibibytes}",)
+    remote = f"store:{store.path}/{FILE_SNAPSHOTS}/"
+    if store.as_of and (address := rest_server.serve_earlier_versions(remote, _rclone_environment(store))):
+        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"})
+    if writes and _refuses_deletion(remote, rclone := _rclone_environment(store)):
+        address = rest_server.serve_without_locks(remote, rclone | {"RCLONE_BWLIMIT": f"{store.upload_kibibytes}k:off"})
+        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, refuses_deletion=True)
+    return Backend(options, environment)
+
+
+def _s3(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
+    endpoint = store.endpoint.rstrip("/") or "https://s3.amazonaws.com"
+    return ("--option=s3.bucket-lookup=path",) if store.endpoint else (), {
+        "RESTIC_REPOSITORY": f"s3:{endpoint}/{store.path}/{FILE_SNAPSHOTS}",
+        "AWS_ACCESS_KEY_ID": store.key_id,
+        "AWS_SECRET_ACCESS_KEY": store.key,
+        "AWS_DEFAULT_REGION": store.region or ("us-east-1" if store.endpoint else ""),  # as rclone signs
+    }
+
+
+def _sftp(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
+    user, host, port = store.sftp.split()
+    name = host if port == "22" else f"[{host}]:{port}"
+    _KNOWN_HOSTS.write_text("".join(f"{name} {key}\n" for key in store.host_keys), encoding="utf-8")
+    state_file.replace(_KEY, f"{store.key}\n", mode=0o600, durable=False)
+    state_file.replace(_ASKPASS, f"#!/bin/sh\nexec cat {_KEY}\n", mode=0o700, durable=False)
+    settings = (
+        f"UserKnownHostsFile={_KNOWN_HOSTS}",
+        "StrictHostKeyChecking=yes",
+        "UpdateHostKeys=no",
+        "ConnectTimeout=20",
+        "ServerAliveInterval=20",
+        *((f"IdentityFile={_KEY}", "BatchMode=yes") if _has_private_key(store) else ("NumberOfPasswordPrompts=1",)),
+    )
+    command = f"ssh -F none -l {user} -p {port} {' '.join(f'-o {each}' for each in settings)} {host} -s sftp"
+    return (f"--option=sftp.command={command}",), {
+        "RESTIC_REPOSITORY": f"sftp:{host}:{store.path}/{FILE_SNAPSHOTS}",
+        "SSH_ASKPASS": str(_ASKPASS),
+        "SSH_ASKPASS_REQUIRE": "force",
+    }
+
+
+def _has_private_key(store: Store) -> bool:
+    return store.key.startswith("-----BEGIN")
+
+
+def _rclone_environment(store: Store) -> dict[str, str]:
+    """Return the variables that define rclone's remote "store", as `offsite_store.sh` does."""
+    general = {"CONFIG": "/notfound", "RETRIES": "1", "LOW_LEVEL_RETRIES": "2", "CONTIMEOUT": "10s", "TIMEOUT": "60s"}
+    environment = {"HOME": WORK, "RCLONE_IGNORE_CHECKSUM": "true"} | {f"RCLONE_{k}": v for k, v in general.items()}
+    if store.sftp:
+        remote = dict(zip(("USER", "HOST", "PORT"), store.sftp.split(), strict=True))
+        remote |= {"TYPE": "sftp", "KNOWN_HOSTS_FILE": str(_KNOWN_HOSTS), "SHELL_TYPE": "none"}
+        remote["DISABLE_HASHCHECK"] = "true"
+        if _has_private_key(store):
+            remote["KEY_FILE"] = str(_KEY)
+        else:
+            obscured = programs.run(("rclone", "obscure", "-"), stdin=store.key, environment=environment)
+            remote["PASS"] = obscured.stdout.strip()
+    else:
+        remote = {"TYPE": "s3", "PROVIDER": "Other" if store.endpoint else "AWS", "NO_CHECK_BUCKET": "true"}
+        remote |= {"ENDPOINT": store.endpoint, "REGION": store.region, "VERSION_AT": store.as_of}
+        remote |= {"ACCESS_KEY_ID": store.key_id, "SECRET_ACCESS_KEY": store.key}
+        remote["NO_HEAD"] = "true"  # rclone 1.60 would ask for the version of each upload, which Cloudflare R2 refuses
+    return environment | {f"RCLONE_CONFIG_STORE_{name}": value for name, value in remote.items() if value}
+
+
+def _refuses_deletion(remote: str, environment: Mapping[str, str]) -> bool:
+    """Return whether the store has answered the deletion of a new object with a refusal.
+
+    Any other failure proves nothing, and restic keeps its locks. If the store cannot be written, restic says why.
+    """
+
+    def failure(*arguments: str) -> str:
+        try:
+            programs.run(("rclone", *arguments, f"{remote}deletion-test"), environment=environment)
+        except CommandFailed as error:
+            return error.reason.replace(remote.removeprefix("store:").rstrip("/"), "")  # it may have any word
+        return ""
+
+    content = Path(WORK, "deletion-test")
+    content.write_bytes(os.urandom(8))
+    failure("deletefile")  # the retention of an old object may have ended
+    return not failure("copyto", "--ignore-existing", str(content)) and bool(_REFUSAL.search(failure("deletefile")))

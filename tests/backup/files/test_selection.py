@@ -1,0 +1,298 @@
+"""Which mounts a snapshot has after a deployment, and which ones count as emptied. No container runs."""
+
+import json
+import subprocess
+import sys
+from collections import defaultdict
+from contextlib import chdir
+from dataclasses import asdict, replace
+from functools import partial
+from pathlib import Path
+from unittest.mock import Mock, patch
+
+import pytest
+
+from haop.application import mount_limits
+from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
+from haop.application.declared import PROJECT, DeclaredMount, DeclaredProject
+from haop.backup.files import deployed, emptied, findings, mount_table, mounts, selection, setup, survey, task
+from haop.backup.files.deployed import Container, Observed
+from haop.backup.files.emptied import Contents
+from haop.backup.files.jobs import FileRepository
+from haop.backup.files.layout import Layout
+from haop.backup.files.manifest import Manifest, Mount
+from haop.backup.files.protocol import Placement, Restore, Take
+from haop.backup.files.records import SELECTION, STATUS, Status
+from haop.backup.files.worker import inventory, restore, snapshot
+from haop.errors import HaopError, Refused
+from tests.backup.files.application import write
+from tests.observed import haop_toml
+
+pytestmark = pytest.mark.quick
+
+LABEL = "com.docker.compose"
+DATA = "/var/lib/postgresql/data"
+
+
+def container(service, folder, *sources, state="running", data=None, created=1):
+    """Each source is SOURCE:TARGET, as for `docker run`."""
+    listed = []
+    for source, target in (each.split(":") for each in sources):
+        kind = {"Type": "bind"} if source.startswith("/") else {"Type": "volume", "Name": source}
+        listed.append({"Source": source, "Destination": target, "RW": True, **kind})
+    labels = {"service": service, "project": "shop", "project.working_dir": str(folder)}
+    labels["project.config_files"] = f"{folder}/compose.yaml"
+    entry = {"Labels": {f"{LABEL}.{key}": value for key, value in labels.items()}, "Mounts": listed, "State": state}
+    return Container(listed={**entry, "Created": created}, image="app", data=data)
+
+
+def selected(base, *containers, data=None):
+    """Return the selection for the containers, after a `haop up` in base/1 that has seen the volume uploads."""
+    folder = write(base / "1/compose.yaml", "").parent
+    uploads = DeclaredMount(service="app", target="/uploads", source="shop_uploads", key="uploads")
+    layout = Layout(
+        project=ComposeProject(name="shop", folder=str(folder), files=[f"{folder}/compose.yaml"]),
+        declared=DeclaredProject(project="shop", mounts=(uploads,), services={"app": {"image": "app"}}),
+        database="db",
+        data=data or DataDirectory("shop_data"),
+        limits=mount_limits.MountLimits(folder="", closed={}, system=(), homes=(), volume_prefixes=("ha_",), bound={}),
+        users={},
+        user=0,
+        group=0,
+        home="/home/ana",
+        own_folder="shop-ha",
+    )
+    volumes = {
+        f"shop_{key}": {"Labels": {f"{LABEL}.project": "shop", f"{LABEL}.volume": key}} for key in ("media", "data")
+    }
+    layout = deployed.follow(layout, Observed(containers, volumes))
+    return selection.choose(layout, [each.listed for each in containers], (), None)
+
+
+def surveyed(latest, *containers):
+    """Return the selection of the next snapshot, as the job finds it."""
+    with patch.object(survey, "_enter_machine"):
+        return survey.run(survey.Survey(latest, Observed(containers, {}), ())).selection or latest
+
+
+def locations(chosen):
+    return {each.name: each.location for each in chosen.manifest.mounts}
+
+
+@pytest.mark.parametrize(
+    ("mount", "variable", "subpath", "path"),
+    [
+        (DATA, DATA, "", "."),
+        (DATA, f"{DATA}/pgdb/", "", "pgdb"),
+        ("/var/lib/postgresql", "/var/lib/postgresql/18/docker", "", "18/docker"),
+        (DATA, DATA, "postgres", "postgres"),
+    ],
+)
+def test_data_directory_is_the_containers_pgdata(mount, variable, subpath, path):
+    inspected = {
+        "Config": {"Env": [f"PGDATA={variable}"]},
+        "Mounts": [{"Type": "volume", "Name": "state", "Destination": mount, "RW": True}],
+        "HostConfig": {"Mounts": [{"Target": mount, "VolumeOptions": {"Subpath": subpath}}]},
+    }
+    assert DataDirectory.of_container(inspected) == DataDirectory("state", path)
+
+
+@pytest.mark.parametrize("volume", ["shop_data", "BASE/state"])
+@pytest.mark.parametrize("path", ["pgdb", "18/docker"])
+def test_only_pgdata_is_left_out_of_a_shared_volume(tmp_path, volume, path):
+    volume, folder = volume.replace("BASE", str(tmp_path)), tmp_path / "1"
+    database = container("db", folder, f"{volume}:{DATA}", data=DataDirectory(volume, path))
+    chosen = selected(tmp_path, container("app", folder, f"{volume}:/state"), database, data=DataDirectory(volume))
+    assert (chosen.includes(f"{volume}/media"), chosen.private) == (True, (f"{volume}/{path}",))
+
+
+def test_uploads_within_pgdata_are_named_as_left_out(tmp_path):
+    chosen = selected(tmp_path, container("app", tmp_path / "1", "shop_data:/state"))
+    assert (chosen.includes("shop_data"), chosen.manifest.left_out) == (False, ("data",))
+
+
+def test_volume_that_only_the_database_mounts_is_no_omission_to_report(tmp_path):
+    database = container("db", tmp_path / "1", f"shop_data:{DATA}", data=DataDirectory("shop_data", "18/docker"))
+    assert selected(tmp_path, database).omitted == {"data": "the database's data"}
+
+
+def test_new_release_gives_the_folder_although_an_unchanged_service_names_the_old_one(tmp_path):
+    new = write(tmp_path / "2/compose.yaml", 'volumes: ["../scans:/scans"]').parent
+    write(new / "shop-ha/haop.toml", "")
+    app = container("app", new, f"{new}/public:/public", f"{tmp_path}/scans:/scans", "shop_media:/uploads")
+    chosen = selected(tmp_path, app, container("cache", tmp_path / "1"))
+    assert locations(chosen) == {
+        ".": str(new),
+        "./public": f"{new}/public",
+        "../scans": f"{tmp_path}/scans",
+        "media": "shop_media",
+    }
+    assert chosen.private == (f"{new}/shop-ha",)
+    assert f"{PROJECT}_media" in [each.source for each in chosen.manifest.mounts]
+
+
+def test_links_of_a_release_lead_to_the_shared_folders(tmp_path):
+    new, current = write(tmp_path / "2/compose.yaml", "").parent, tmp_path / "current"
+    current.symlink_to("2")
+    (new / "files").symlink_to("../shared")
+    (tmp_path / "shared").mkdir()
+    chosen = selected(tmp_path, container("app", current, f"{current}/files:/uploads"))
+    assert locations(chosen) == {".": str(new), "./files": f"{tmp_path}/shared"}
+
+
+def test_mount_of_a_service_without_a_container_stays(tmp_path):
+    assert "uploads" in locations(selected(tmp_path))
+
+
+@pytest.mark.parametrize("states", [["exited"], []], ids=["stopped", "removed"])
+def test_release_stays_while_only_a_service_of_the_old_one_runs(tmp_path, states):
+    new, cache = write(tmp_path / "2/compose.yaml", "").parent, container("cache", tmp_path / "1")
+    app = partial(container, "app", new, f"{new}/public:/public", created=2)
+    running = selected(tmp_path, app(), cache)
+
+    stopped = surveyed(running, *(app(state=each) for each in states), cache)
+
+    assert (locations(stopped)["."], locations(stopped)["./public"]) == (str(new), f"{new}/public")
+    back = container("app", tmp_path / "1", created=3)
+    assert locations(surveyed(stopped, back, cache))["."] == f"{tmp_path}/1"
+
+
+@pytest.mark.parametrize(("is_mounted", "location"), [(False, "1/data/uploads"), (True, "other")])
+def test_link_in_a_writable_mount_is_followed_only_if_a_container_has_its_target(tmp_path, is_mounted, location):
+    data, other = tmp_path / "1/data", write(tmp_path / "other/file", "").parent
+    app = replace(container("app", tmp_path / "1", f"{data}:/data", f"{data}/uploads:/uploads"), pid=7)
+    (data / "uploads").mkdir(parents=True)
+    before = selected(tmp_path, app)
+    (data / "uploads").rmdir()
+    (data / "uploads").symlink_to(other)
+
+    with patch.object(mount_table, "folders_of", return_value=[str(other)] * is_mounted):
+        assert locations(surveyed(before, app))["./data/uploads"] == f"{tmp_path}/{location}"
+
+
+@pytest.mark.parametrize(("created", "is_reported"), [(99, False), (101, True)])
+def test_survey_that_cannot_run_is_a_problem_only_after_a_deployment_without_haop_up(tmp_path, created, is_reported):
+    app, status = container("app", tmp_path / "1", created=created), Mock(read=lambda: Status(resumed_at=100))
+    latest, repository = selected(tmp_path, app), FileRepository(cluster="ha", cluster_id="1", store=None)
+    backup = task.Task(repository=repository, selection=latest, archive=Mock(), status=status, tags={})
+
+    with patch.object(task, "Containers"), patch.object(deployed, "observe", side_effect=HaopError("denied")):
+        chosen, problems = backup._follow(latest, [app.listed], print)
+
+    assert (chosen, bool(problems)) == (latest, is_reported)
+
+
+def test_survey_ends_if_a_file_system_does_not_answer():
+    script = """
+import time
+from haop.backup.files import survey
+from haop.backup.files.worker import __main__ as worker
+survey.run, worker.converted, worker._SURVEY_SECONDS = time.sleep, lambda job, _: job, 0.1
+worker._survey(600)
+"""
+    done = subprocess.run((sys.executable, "-uc", script), capture_output=True, timeout=60, check=False)
+    assert "does not answer" in json.loads(done.stdout)["error"]
+
+
+def test_hint_for_compose_files_in_another_tool_names_no_missing_folder(tmp_path):
+    project = ComposeProject(name="shop", folder="/artifacts/k8w0", files=["/artifacts/k8w0/docker-compose.yaml"])
+    application = mounts.Application(root=tmp_path, spec=haop_toml(), project=project, database="db", data_volume=None)
+    with pytest.raises(Refused, match="not on this machine's disk") as raised:
+        application.declarations()
+    assert ("--no-backup-files" in raised.value.hint, "/artifacts" in raised.value.hint) == (True, False)
+
+
+UPLOADS = Contents(name="uploads", targets=("/uploads of app",), files=0, at=1, is_data=True)
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "is_lost"),
+    [
+        ({"files": 1}, {"files": 0}, True),
+        ({"files": 3}, {"files": 0}, True),
+        ({"files": 3}, {"files": 2}, False),
+        ({"files": 500}, {"files": 2}, True),  # the application has written its placeholders again
+        ({"files": 500, "is_data": False}, {"files": 2}, False),
+        ({"files": 1, "is_data": False}, {"files": 0}, True),
+        ({"files": 3}, {"name": "renamed", "files": 0}, True),
+        ({"files": 3}, {"name": "renamed", "files": 3}, False),
+        ({"files": 3}, {"name": "other", "targets": (), "files": 3}, True),
+        ({"files": 3, "is_data": False}, {"name": "other", "targets": (), "files": 3}, False),
+        ({"files": 500}, {"files": 2, "excluded": ("uploads/cache",)}, False),
+    ],
+)
+def test_mount_is_emptied_if_it_loses_nearly_all_files(before, now, is_lost):
+    earlier = replace(UPLOADS, **before)
+    assert emptied.since([earlier], [replace(UPLOADS, **now)], ()) == [earlier] * is_lost
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "is_lost"),
+    [
+        ("a b c", "new", True),
+        ("a b old/c", "new/c other", True),
+        ("a b c", "c", False),
+        ("monday.dump", "tuesday.dump", False),
+    ],
+)
+def test_few_files_are_lost_although_the_application_has_written_new_ones(tmp_path, before, now, is_lost):
+    def contents(folder, names):
+        for name in names.split():
+            write(tmp_path / folder / name, "")
+        mount = Mount(name="uploads", source="uploads", location=f"/{folder}", is_data=True)
+        manifest = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(mount,))
+        job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
+        with (
+            patch("haop.backup.files.manifest.snapshot_path", lambda location: f"{tmp_path}{location}"),
+            patch.object(snapshot, "_store", return_value=(defaultdict(int, snapshot_id="1"), [])),
+        ):
+            return snapshot.take(Mock(), job).contents
+
+    assert bool(emptied.since(contents("before", before), contents("now", now), ())) == is_lost
+
+
+def test_folders_and_the_databases_files_do_not_count_as_content(tmp_path):
+    for name in ("pgdb/PG_VERSION", "PG_VERSION", "other/kept"):
+        write(tmp_path / name, "17")
+    (tmp_path / "media/empty").mkdir(parents=True)
+    found = inventory.examine([str(tmp_path)], {f"{tmp_path}/pgdb", f"{tmp_path}/PG_VERSION"}, (), 0)
+    assert (found.count(str(tmp_path)), found.count(f"{tmp_path}/media"), found.database_folders) == (1, 0, set())
+
+
+def test_records_of_the_last_release_open_and_its_filled_mounts_stay_watched():
+    mount = {"name": "uploads", "source": "shop_uploads", "location": "shop_uploads"}
+    manifest = {"project": {}, "project_name": "shop", "database": "db", "user": 0, "group": 0, "mounts": [mount]}
+    stored = {"manifest": manifest, "private": [], "omitted": {}, "known": [], "closed": {}, "databases": []}
+    chosen, status = SELECTION.decode(json.dumps(stored).encode()), STATUS.decode(b'{"filled": ["uploads"]}')
+    assert (Layout.of(chosen), asdict(chosen.manifest)["data_path"]) == (None, ".")
+    (lost,) = emptied.since(emptied.of_names(status.filled), [UPLOADS], ())
+    assert (lost.loss, lost.at) == ("uploads had many files, and was emptied", emptied.UNKNOWN)
+
+
+def test_restore_puts_nothing_into_a_folder_that_has_become_pgdata(tmp_path):
+    def download(_command, _source, target, *_options, **_limits):
+        for name in ("pgdb/old.png", "media/invoice.pdf"):
+            write(Path(target.removeprefix("--target="), "state", name), "of the snapshot")
+
+    mount = Mount(name="state", source="state", location="state")
+    manifest = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(mount,))
+    placement = Placement(path=mount.path, folder=str(tmp_path), closed=("pgdb",))
+    choices = {"snapshot": "1", "following": None, "until": 0, "only_additions": False, "is_resumable": False}
+    write(tmp_path / "pgdb/PG_VERSION", "17")
+
+    with chdir(tmp_path), patch.object(restore, "WORK", tmp_path):
+        restore.run(Mock(run=download), Restore(manifest=manifest, placements=(placement,), user=0, group=0, **choices))
+
+    files = {str(each.relative_to(tmp_path)) for each in tmp_path.rglob("*") if each.is_file()}
+    assert files == {"pgdb/PG_VERSION", "media/invoice.pdf"}
+
+
+def test_emptied_mount_names_the_former_store_that_has_its_files():
+    def message(status):
+        found = findings.assess(status, 3600, status.resumed_at, is_local=True)
+        return next(each.message for each in found if "uploads" in each.message)
+
+    moved = setup._resumed(Status(destination="s3://shop/old", emptied=(UPLOADS,)), "s3://shop/new")
+    assert "only s3://shop/old has" in message(moved)
+    assert "haop keeps the last snapshot" in message(setup._resumed(moved, "s3://shop/old"))

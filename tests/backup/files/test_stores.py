@@ -1,0 +1,165 @@
+"""restic's container with each kind of offsite store."""
+
+import secrets
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from haop.application.declared import ComposeLocation
+from haop.backup.config import Archive
+from haop.backup.files import jobs, restore, timer
+from haop.backup.files.choice import Choice
+from haop.backup.files.manifest import Manifest, Mount
+from haop.backup.files.protocol import Check, Prune, Take, Taken
+from haop.backup.files.records import Selection
+from haop.backup.files.status import StatusStore
+from haop.backup.files.task import Task
+from haop.backup.store.access import StoreAccess
+from haop.clients.docker import file_workers
+from haop.clients.docker.containers import Containers
+from haop.errors import HaopError
+from haop.system.progress import NO_PROGRESS
+from haop.system.waiting import wait_until
+from tests.backup.files.application import described, fill, write
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
+from tests.backup.test_sftp import new_key
+from tests.conftest import require_compose
+from tests.core.compose.stacks import docker
+from tests.journeys import stores
+from tests.releases.versions import CHECKOUT
+
+
+class Files:
+    def __init__(self, folder):
+        self.name, self.folder = f"files{secrets.token_hex(3)}", folder / "data"
+        self.mount = Mount(name="./data", source="./data", location=str(self.folder))
+        fill(self.folder)
+
+    def connect(self, url, variables, as_of=None):
+        access = StoreAccess.from_variables({"OFFSITE_STORE": url, "OFFSITE_PASSWORD": "to open it", **variables})
+        store = jobs.store_of(access.offsite, access.variables, as_of)
+        self.repository = jobs.FileRepository(cluster=self.name, cluster_id="0123", store=store)
+
+    def connect_s3(self, store, as_of=None):
+        variables = {"OFFSITE_ENDPOINT": store.url, "OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY}
+        self.connect(f"s3://{BUCKET}/shop", variables, as_of)
+
+    def take(self):
+        manifest = Manifest(project={}, project_name="", database="db", user=0, group=0, mounts=(self.mount,))
+        job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
+        return self.repository.run(job, Taken, print, read_only={self.mount.location: self.mount.path})
+
+    def restored(self):
+        listing, site = restore.list_snapshots(self.repository, None, NO_PROGRESS), self.folder.with_name("new")
+        newest = listing.snapshots[-1]
+        manifest = listing.manifests[newest.id]
+        places = restore.places(manifest, ComposeLocation(str(site), "new"))
+        restore.run(self.repository, Choice(newest), manifest, places, NO_PROGRESS)
+        return described(site / "data")
+
+
+@pytest.fixture
+def files(folder):
+    require_compose()
+    jobs.provide_image(NO_PROGRESS)
+    yield (made := Files(folder))
+    docker("volume", "rm", "--force", jobs.cache_volume(made.name))
+
+
+@pytest.fixture
+def store(files):
+    with Store(docker_bridge()).running() as running:
+        files.connect_s3(running)
+        yield running
+
+
+def test_base_of_the_image_names_a_debian_with_restic_of_0_17_or_newer():
+    # That version has brought --insecure-no-password, and the exit codes 10 and 11. Debian 12 has 0.14.
+    assert "\nFROM python:3.13-slim-trixie\n" in (CHECKOUT / "compose/monitoring/Dockerfile").read_text()
+
+
+def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
+    store.locked = True
+    files.take()
+    write(files.folder / "second", "text")
+
+    assert files.take().refuses_deletion
+
+    assert files.repository.run(Prune(keep_seconds=0, minimum=1, moments=()), int, print) == 0
+    assert files.repository.run(Check(reads_all=False), str, print) == ""
+    assert store.overwrites == []
+    assert [name for name in store.contents(f"{BUCKET}/shop") if "/locks/" in name] == []
+    files.connect_s3(store, as_of=datetime.now(UTC))  # it lists no versions
+    assert files.restored() == described(files.folder)
+
+
+def test_temporary_error_of_a_deletion_keeps_the_locks(files, store):
+    store.fails_delete = "deletion-test"
+
+    assert not files.take().refuses_deletion
+    assert {method for method, url, _ in store.requests if "/locks/" in url} >= {"PUT", "DELETE"}
+
+
+def test_bucket_with_versions_is_read_as_of_a_time(files, store):
+    assert not files.take().refuses_deletion
+    time.sleep(1.1)  # a version's time has whole seconds
+    before = datetime.now(UTC)
+    time.sleep(1.1)
+    for number, (name, content) in enumerate(store.contents(f"{BUCKET}/shop").items()):
+        assert b"an upload" not in content
+        store.bucket.put_object(Key=name, Body=b"junk")
+        if number % 2:
+            store.bucket.Object(name).delete()
+
+    files.connect_s3(store, before)
+
+    assert files.restored() == described(files.folder)
+
+
+def test_timer_takes_snapshots_into_the_store_and_shows_no_secret(files, store, folder):
+    project = {"name": files.name, "folder": str(files.folder)}
+    manifest = Manifest(project=project, project_name="", database="db", user=0, group=0, mounts=(files.mount,))
+    for name in ("ca.crt", "haop.crt", "haop.key"):
+        write(folder / name, "unused without etcd")
+    task = Task(
+        repository=files.repository,
+        selection=Selection(manifest=manifest, private=(), omitted={}, known=(), closed={}, databases=()),
+        archive=Archive(repository="/of/another/host"),
+        status=StatusStore(str(folder), (), ""),
+        tags={},
+    )
+    names = [name(files.name) for name in (timer.container_name, jobs.container_name)]
+    try:
+        timer.start(task)
+        wait_until(
+            lambda: any("/snapshots/" in name for name in store.contents(f"{BUCKET}/shop")),
+            deadline=120,
+            pause=1,
+            waiting_for="the timer's snapshot",
+        )
+        assert not any(secret in docker("inspect", names[0]) for secret in (KEY, "to open it"))
+    finally:
+        for name in names:
+            file_workers.stop(Containers("", None), name)
+    assert files.restored() == described(files.folder)
+
+
+def test_failing_store_ends_the_job_with_the_reason(files, store):
+    store.fault = 500
+    with pytest.raises(HaopError, match=r"Internal ?(Server )?Error"):
+        files.take()
+
+
+def test_sftp_store_needs_the_pinned_host_key(files, folder):
+    with stores.sftp(folder, docker_bridge()) as server:
+        files.connect(server.url, server.variables)
+        assert not files.take().refuses_deletion
+        assert files.restored() == described(files.folder)
+
+        other = replace(files.repository.store, host_keys=(new_key(folder / "other"),))
+        files.repository = replace(files.repository, store=other)
+        with pytest.raises(HaopError, match="Host key verification failed"):
+            files.take()
