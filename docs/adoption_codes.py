@@ -1,4 +1,4 @@
-"""Generates docs/adopt-codes.md from haop/model/catalogue/adoption.toml and haop/adoption/service_keys.py.
+"""Generates docs/adopt-codes.md from haop/model/catalogue/adoption.toml and haop/steps/adoption/service_keys.py.
 
 Run it after a change there: .venv/bin/python docs/adoption_codes.py
 """
@@ -6,9 +6,9 @@ Run it after a change there: .venv/bin/python docs/adoption_codes.py
 import sys
 from pathlib import Path
 
-from haop.adoption.service_keys import KEYS, KeyHandling
 from haop.model import catalogue
 from haop.model.catalogue.explanations import ADOPTION_PAGE, note_text
+from haop.steps.adoption.service_keys import KEYS, KeyHandling
 
 PAGE = Path(__file__).with_name(ADOPTION_PAGE)
 

@@ -25,7 +25,7 @@ from haop.model.config.container import OF_CLUSTERS
 from haop.model.config.databases import password_key
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import Table
-from haop.protect.conversion import SUPERUSER_KEY
+from haop.steps.protect.conversion import SUPERUSER_KEY
 from haop.system.files import shipped
 
 PAGE = Path(__file__).with_name("configuration.md")

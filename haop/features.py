@@ -20,7 +20,7 @@ from haop.model.config.sidecar import Sidecar
 
 # Sidecars start, and hooks run, in this order.
 FEATURES = [
-    "haop.follow",
+    "haop.steps.follow",
     "haop.addons.unreplicated",
     "haop.guard",
     "haop.drills",
@@ -32,12 +32,12 @@ FEATURES = [
     "haop.addons.web",
     "haop.monitoring",
     "haop.upgrade",
-    "haop.adoption",
-    "haop.drift",
+    "haop.steps.adoption",
+    "haop.steps.drift",
     "haop.application",
-    "haop.file_sync",
+    "haop.steps.file_sync",
     "haop.backup.files",
-    "haop.protect",
+    "haop.steps.protect",
     "haop.lost_machine",
 ]
 # The features whose hooks also work on a server that haop only observes.

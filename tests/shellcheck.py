@@ -15,11 +15,11 @@ from haop.backup.config import Archive, Offsite
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions, initialise
 from haop.core.project import Project, load, rendering
-from haop.follow.config import Link
 from haop.guard.config import GuardService
 from haop.model.config.endpoint import ProxySpec
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec, Durability, NodeSpec
 from haop.monitoring.config import Monitoring
+from haop.steps.follow.config import Link
 from haop.system.files import shipped, template_sources
 from tests import checkout
 

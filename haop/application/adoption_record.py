@@ -90,7 +90,7 @@ class AdoptionRecord:
     image: str = ""  # of the old container, as the user wrote it; older releases did not record it
     restart_policy: str | None = None  # of the old container; older releases did not record it
     was_protected: bool = False  # the folder is that of `haop protect`, and outlasts a failure
-    is_marked: bool = False  # see `haop.adoption.placeholder_volume`
+    is_marked: bool = False  # see `haop.steps.adoption.placeholder_volume`
     prepared: bool = False  # all steps that need the old server are done
     moved: bool = False  # the data directory is the cluster's
     done: bool = False

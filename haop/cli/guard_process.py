@@ -59,7 +59,7 @@ def _guard_cluster(cluster: Cluster, stop: threading.Event) -> None:
 
 
 def _watch_container(cluster: Cluster, stop: threading.Event) -> None:
-    from haop.protect import guard
+    from haop.steps.protect import guard
 
     with process.hold_lock(cluster.project) as lock:
         guard.run(cluster, lock, stop)

@@ -37,7 +37,7 @@ def run(cluster: Cluster, login: Login, given: PsqlArguments) -> int:
 def _psql_of(cluster: Cluster, login: Login) -> Callable[..., int]:
     if cluster.deployment.manages_nodes:
         return partial(psql.psql, cluster, login.node)
-    from haop.protect import psql as in_container
+    from haop.steps.protect import psql as in_container
 
     return partial(in_container.psql, cluster, login.role)
 

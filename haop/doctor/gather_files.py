@@ -19,12 +19,12 @@ from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker.containers import Containers
 from haop.core.project import Project
 from haop.errors import HaopError
-from haop.file_sync import synced_mounts
-from haop.file_sync.records import SyncedMounts
-from haop.follow.application import coverage
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Gap
-from haop.peer.settings import link_of
+from haop.steps.file_sync import synced_mounts
+from haop.steps.file_sync.records import SyncedMounts
+from haop.steps.follow.application import coverage
+from haop.steps.peer.settings import link_of
 
 
 def gather_unsynced(project: Project) -> tuple[str, ...] | Gap:

@@ -5,7 +5,6 @@ from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path, PurePosixPath
 
-from haop.adoption.new_machine import NO_CONTAINER
 from haop.application import compose_project, override_file, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
@@ -22,8 +21,9 @@ from haop.model import named_folder
 from haop.model.config.container import TABLE
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
-from haop.protect.definition import DEFINITION
-from haop.protect.records import ORIGIN, Definition, Origin
+from haop.steps.adoption.new_machine import NO_CONTAINER
+from haop.steps.protect.definition import DEFINITION
+from haop.steps.protect.records import ORIGIN, Definition, Origin
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

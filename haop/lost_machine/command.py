@@ -30,9 +30,9 @@ from haop.lost_machine import new_cluster, plan
 from haop.lost_machine.plan import Options, Plan
 from haop.lost_machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
-from haop.protect import swap
-from haop.protect.records import ORIGIN
-from haop.protect.runtime import ContainerRuntime
+from haop.steps.protect import swap
+from haop.steps.protect.records import ORIGIN
+from haop.steps.protect.runtime import ContainerRuntime
 from haop.system import state_file
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.programs import defer_signals

@@ -13,7 +13,7 @@ from haop.model.config.endpoint import LOOPBACK
 from haop.model.config.sizing import settings_for_machine
 from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_size
-from haop.peer.settings import TABLE as FOLLOW
+from haop.steps.peer.settings import TABLE as FOLLOW
 
 _Change = tuple[str, object, str]  # the key, its new value, and the reason
 

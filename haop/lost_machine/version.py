@@ -13,9 +13,9 @@ from haop.backup.files.manifest import Manifest
 from haop.clients.docker import helpers
 from haop.clients.docker.containers import Containers
 from haop.errors import HaopError
-from haop.follow import image_transfer
-from haop.follow.application.service_images import SourceImage
 from haop.model.application_report import Image
+from haop.steps.follow import image_transfer
+from haop.steps.follow.application.service_images import SourceImage
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated

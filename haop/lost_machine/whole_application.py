@@ -17,14 +17,14 @@ from haop.core.cluster import Cluster
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Degraded, HaopError
-from haop.file_sync.findings import abridged_list
 from haop.lost_machine import compose_files, plan, version
 from haop.lost_machine.files import FileRestore
 from haop.lost_machine.plan import Options, Plan
 from haop.lost_machine.records import STORE_RESTORE, StoreRestore
 from haop.lost_machine.stored import StoredProject
 from haop.model.text import one_line
-from haop.protect.definition import DEFINITION
+from haop.steps.file_sync.findings import abridged_list
+from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
 
 _TO_GET = "to get the backup's beside them: haop restore --path PATH, with your target"

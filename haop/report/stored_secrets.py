@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from haop.adoption.records import AGREED_PASSWORDS
 from haop.core.project import CONFIG, ENV
 from haop.core.state.records.pairing import BASE_FILES, PEER_FILES
 from haop.core.state.records.passwords import HELD_PASSWORDS, RETIRED_PASSWORDS, SUPERUSER_PASSWORDS
-from haop.follow import peer_files
 from haop.report import configuration
+from haop.steps.adoption.records import AGREED_PASSWORDS
+from haop.steps.follow import peer_files
 
 _DAMAGED = (OSError, ValueError, TypeError)
 

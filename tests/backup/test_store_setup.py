@@ -18,7 +18,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.test_offsite import docker_bridge
 from tests.backup.test_sftp import server  # noqa: F401 - a fixture
 from tests.conftest import REQUIRED
-from tests.protect.stack import plain
+from tests.steps.protect.stack import plain
 
 PLACE = f"{BUCKET}/shop"
 URL = f"s3://{PLACE}"

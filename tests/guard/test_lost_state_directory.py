@@ -9,8 +9,8 @@ from haop.core.state.records import pairing
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose import stacks
-from tests.follow.pair import Machine, pair_in
 from tests.guard.conftest import await_healthy, await_primary
+from tests.steps.follow.pair import Machine, pair_in
 
 pytestmark = [pytest.mark.runtimes("compose"), pytest.mark.timeout(600)]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from haop.adoption.service_keys import KEYS, KeyHandling
+from haop.steps.adoption.service_keys import KEYS, KeyHandling
 from tests.conftest import require_bindir, require_compose
 from tests.core.compose.stacks import docker
 from tests.journeys.twins import actions, histories, routines, stack

@@ -17,12 +17,12 @@ from haop.core.project.planned_work import PROMOTE, STACK_STOPPED
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import CONTACT, Contact, Divergence, Pairing, Position, Report, Stage
 from haop.errors import ConnectionFailed
-from haop.follow import announcement, findings
-from haop.follow.config import Link
 from haop.model.health import Health
 from haop.monitoring import container, expected, messages, planned_stop
 from haop.monitoring.expected import NOTHING, Expected
 from haop.monitoring.snapshot import SlowMetrics, Snapshot
+from haop.steps.follow import announcement, findings
+from haop.steps.follow.config import Link
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support

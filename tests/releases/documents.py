@@ -54,16 +54,16 @@ from haop.drills.ledger.records import Restoration
 from haop.drills.series import Series, Suite
 from haop.drills.summary import AnomalousRow
 from haop.errors import NoPrimary
-from haop.follow.application.readiness import Problem, Readiness
-from haop.follow.drill import FollowerDrillResult
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
 from haop.model.service import ServiceState, State
-from haop.move.plan import MovePlan
-from haop.move.request import MoveOutcome
 from haop.report import archive
 from haop.report.parts import Part
+from haop.steps.follow.application.readiness import Problem, Readiness
+from haop.steps.follow.drill import FollowerDrillResult
+from haop.steps.move.plan import MovePlan
+from haop.steps.move.request import MoveOutcome
 from haop.upgrade import major, minor, rehearsal
 from tests import support
 from tests.cli import test_changes, test_widths
@@ -118,7 +118,7 @@ def _adopt() -> Documents:
     with (
         patch("haop.cli.commands.adopt._require_project"),
         patch("haop.cli.commands.adopt.open_cluster"),
-        patch("haop.adoption.request.replace_data"),
+        patch("haop.steps.adoption.request.replace_data"),
     ):
         yield _run("adopt --afresh")
 

@@ -21,7 +21,6 @@ from tests.copies import assert_refused, copy_of
 from tests.core.compose import stacks
 from tests.core.compose.application import Stack
 from tests.core.compose.stacks import docker
-from tests.core.compose.test_adopt_routines import ROWS, SHOP, fail_over
 from tests.guard.conftest import await_watching
 from tests.releases.versions import (
     CURRENT,
@@ -39,6 +38,7 @@ from tests.releases.versions import (
     released,
     start,
 )
+from tests.steps.adoption.test_adopt_routines import ROWS, SHOP, fail_over
 
 pytestmark = pytest.mark.timeout(1500)
 

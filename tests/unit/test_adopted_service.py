@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from haop.adoption import memory, plan
 from haop.application import markers, override_file, override_text
 from haop.cli.output import adopt as results
 from haop.clients.docker.engine import address_pool_hint
@@ -14,7 +13,8 @@ from haop.core.operations.init import write_project
 from haop.core.project import CONFIG, load, toml_text
 from haop.core.runtimes.compose import preflight, spare_ports
 from haop.errors import HaopError, Refused
-from haop.file_sync import compose_files
+from haop.steps.adoption import memory, plan
+from haop.steps.file_sync import compose_files
 from tests.unit.test_adoption import OLD, SERVER
 from tests.unit.test_adoption_screens import NAME, adoption
 from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, spec, written

@@ -9,18 +9,6 @@ from typing import Any
 import pytest
 from dotenv import dotenv_values
 
-from haop.adoption import plan
-from haop.adoption.facts import OldContainer, OldDatabase, OldRole, OldServer
-from haop.adoption.findings import port_findings
-from haop.adoption.problems import (
-    application_database,
-    container_problems,
-    in_place_problems,
-    server_problems,
-    service_problems,
-)
-from haop.adoption.rules import Choices, build_plan, carried_settings
-from haop.adoption.service_keys import KEYS, KeyHandling
 from haop.application.adoption_record import AdoptedVolume, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
@@ -31,6 +19,18 @@ from haop.core.project import env_file, rendering
 from haop.model.config.sections import OWN_PARAMETERS, ComposeSpec
 from haop.model.config.spec import ClusterSpec
 from haop.model.service import Endpoint
+from haop.steps.adoption import plan
+from haop.steps.adoption.facts import OldContainer, OldDatabase, OldRole, OldServer
+from haop.steps.adoption.findings import port_findings
+from haop.steps.adoption.problems import (
+    application_database,
+    container_problems,
+    in_place_problems,
+    server_problems,
+    service_problems,
+)
+from haop.steps.adoption.rules import Choices, build_plan, carried_settings
+from haop.steps.adoption.service_keys import KEYS, KeyHandling
 
 OLD = OldContainer(
     id="1",

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from haop.adoption import findings
 from haop.application import override_file
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.steps.adoption import findings
 from tests.unit.test_override_text import rendered
 
 

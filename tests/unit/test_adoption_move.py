@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from haop import adoption
-from haop.adoption.facts import MOVED_NOTE
+from haop.steps import adoption
+from haop.steps.adoption.facts import MOVED_NOTE
 
 FILES = {"PG_VERSION": "17\n", "global/pg_control": "control", "base/1/2": "rows", "postgresql.conf": "a = 1"}
 SETTINGS = {"postgresql.auto.conf": "work_mem = 8MB"}

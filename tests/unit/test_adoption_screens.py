@@ -6,9 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from haop.adoption import adopt, lost_folder, plan, summary
-from haop.adoption.facts import Remark
-from haop.adoption.rules import Choices, DumpChoices, build_plan
 from haop.application.adoption_record import Dump, Mount
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
@@ -22,6 +19,9 @@ from haop.model import catalogue
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.wrapping import wrap
+from haop.steps.adoption import adopt, lost_folder, plan, summary
+from haop.steps.adoption.facts import Remark
+from haop.steps.adoption.rules import Choices, DumpChoices, build_plan
 from tests.unit.test_adoption import OLD, SERVER
 
 STACK = "customer-portal-production-europe"

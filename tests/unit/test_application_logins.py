@@ -5,8 +5,8 @@ import pytest
 from haop.application import logins
 from haop.cli.output.follow import drilled
 from haop.clients.postgres import roles
-from haop.follow.application.readiness import Problem, Readiness
-from haop.follow.drill import FollowerDrillResult
+from haop.steps.follow.application.readiness import Problem, Readiness
+from haop.steps.follow.drill import FollowerDrillResult
 
 VERIFIERS = {"shop": roles.verifier("n$w")}
 

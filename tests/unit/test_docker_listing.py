@@ -6,11 +6,11 @@ from unittest.mock import MagicMock, Mock
 import pytest
 from docker.errors import NotFound
 
-from haop.adoption.container import OldContainerClient
 from haop.clients.docker import selinux, volumes
 from haop.clients.docker.containers import Containers
 from haop.core.runtimes.compose import preflight
 from haop.errors import HaopError
+from haop.steps.adoption.container import OldContainerClient
 from tests import support
 
 PORT = support.free_ports(1)

@@ -9,16 +9,16 @@ import pytest
 
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Contact, Pairing, Position, Report, Stage
-from haop.file_sync import sync_status
-from haop.follow import findings
-from haop.follow.config import SETTINGS
-from haop.follow.exchange import Exchange
 from haop.model.application_report import FilesReport, FileSyncStatus, HeldDeletion, Obstacle
 from haop.model.finding import Severity
 from haop.monitoring.alerts import alert_of
 from haop.monitoring.observation import Observation
 from haop.monitoring.tracker import Tracker
-from haop.peer import channel
+from haop.steps.file_sync import sync_status
+from haop.steps.follow import findings
+from haop.steps.follow.config import SETTINGS
+from haop.steps.follow.exchange import Exchange
+from haop.steps.peer import channel
 
 NOW = 10_000
 FRESH = FileSyncStatus(term=1, since=0, copied_at=NOW - 30, source_time=86400)

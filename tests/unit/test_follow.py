@@ -10,8 +10,8 @@ import pytest
 
 from haop.core.state.records.pairing import Contact, Pairing, Position, Report, Stage
 from haop.errors import Refused
-from haop.follow import config_merge, divergence, findings, roles
-from haop.follow.remote import Remote
+from haop.steps.follow import config_merge, divergence, findings, roles
+from haop.steps.follow.remote import Remote
 
 AT = Position(system="1", version=180001, timeline=1, lsn=2**26, is_streaming=True)
 BASE = '[cluster]\nname = "shop"\ndurability = "async"\n\n[postgres.parameters]\nwork_mem = "4MB"\n'

@@ -10,7 +10,7 @@ from haop.backup import staging_cluster
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions, write_project
 from haop.core.project import config_file, differences, load
-from haop.move import configuration, services
+from haop.steps.move import configuration, services
 from tests.releases import golden
 
 BOTH, MOVE, NEITHER = ("move", "copy"), ("move",), ()

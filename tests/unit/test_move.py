@@ -17,10 +17,10 @@ from haop.core.runtimes.hosts.adopted_endpoints import HostAdoptedEndpoints
 from haop.core.state.records.move import Arrival, Departure
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.service import Endpoint
-from haop.move import plan, request
-from haop.move.plan import MovePlan
-from haop.move.request import MoveOutcome
-from haop.move.stage import Stage, stage_of
+from haop.steps.move import plan, request
+from haop.steps.move.plan import MovePlan
+from haop.steps.move.request import MoveOutcome
+from haop.steps.move.stage import Stage, stage_of
 from haop.system.progress import NO_PROGRESS
 from tests import support
 from tests.releases import golden

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from haop.adoption import override_setup
 from haop.application import compose_project, override_file
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.errors import CommandFailed, HaopError
+from haop.steps.adoption import override_setup
 
 OWN = "services:\n  app:\n    environment: { DEBUG: 1 }"
 LINES = "# >>> haop adopt\n  db: { image: endpoint }\n# <<< haop adopt\n"

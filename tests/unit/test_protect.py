@@ -10,9 +10,9 @@ from haop.features import sidecar_kinds
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
 from haop.model.service import Endpoint
-from haop.protect import client, server
-from haop.protect.lineage import ServerWal, WalEnd, judge, unproven_gap
-from haop.protect.records import EXAMINATION, Verdict
+from haop.steps.protect import client, server
+from haop.steps.protect.lineage import ServerWal, WalEnd, judge, unproven_gap
+from haop.steps.protect.records import EXAMINATION, Verdict
 from haop.system.clock import SYSTEM_CLOCK
 from tests import support
 

@@ -15,9 +15,9 @@ from haop.doctor.examination import judge
 from haop.doctor.facts import ProtectionFacts
 from haop.doctor.gather_files import unsynced_names
 from haop.doctor.protection import answers
-from haop.file_sync.records import SyncedMount, SyncedMounts
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
+from haop.steps.file_sync.records import SyncedMount, SyncedMounts
 from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
 
 DRILLED = datetime(2026, 1, 31, 12, tzinfo=UTC)

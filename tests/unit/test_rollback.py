@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.drift import rollback
 from haop.errors import HaopError, NodeEnded
+from haop.steps.drift import rollback
 
 
 @pytest.mark.parametrize(("answering", "expected", "note"), [

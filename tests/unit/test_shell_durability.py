@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.adoption import container
 from haop.clients.postgres import replication
+from haop.steps.adoption import container
 from tests.shell import attempt
 
 # What `sync` does with -f. All of them log their arguments.

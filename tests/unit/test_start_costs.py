@@ -15,7 +15,7 @@ from haop.system.programs import run
 
 
 def test_modules_for_the_status_of_an_adopted_cluster_need_no_templates_or_keys() -> None:
-    script = "import sys, haop.adoption.findings, haop.backup.commands; print(*sys.modules)"
+    script = "import sys, haop.steps.adoption.findings, haop.backup.commands; print(*sys.modules)"
     assert not {"jinja2", "cryptography"} & {*run((sys.executable, "-P", "-c", script)).stdout.split()}
 
 

@@ -5,7 +5,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from haop.adoption import findings
+from haop.steps.adoption import findings
 
 
 @pytest.mark.parametrize(("stopped", "started", "has_guard", "code"), [

@@ -17,8 +17,8 @@ from haop.core.cluster import adopted_volume
 from haop.core.operations import post_restore
 from haop.core.state.records.pairing import Stage
 from haop.errors import ConnectionFailed, HaopError
-from haop.follow import unpairing
 from haop.guard import actions
+from haop.steps.follow import unpairing
 from haop.system import tolerance
 from haop.system.tolerance import tolerated
 

@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from haop.adoption import destination
 from haop.application import without_override
 from haop.errors import Refused
+from haop.steps.adoption import destination
 from haop.system.progress import NO_PROGRESS
 
 DATA = "/var/lib/postgresql/data"

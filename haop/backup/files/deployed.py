@@ -26,7 +26,7 @@ from haop.clients.docker import listing
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import CONFIG
-from haop.file_sync.survey import service_users
+from haop.steps.file_sync.survey import service_users
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 _FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{each}" for each in ("working_dir", "config_files", "environment_file"))

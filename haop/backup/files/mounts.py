@@ -25,9 +25,9 @@ from haop.clients.docker.engine import translate_errors
 from haop.core.project import Project
 from haop.core.state.records.configuration import PROTECTED_CONTAINER
 from haop.errors import CommandFailed, Refused
-from haop.file_sync.survey import service_users
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
+from haop.steps.file_sync.survey import service_users
 
 _ANONYMOUS_MARK = f"({Omission.ANONYMOUS})"  # after the name of a new mount that `haop up` cannot add
 

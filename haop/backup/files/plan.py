@@ -11,11 +11,11 @@ from haop.backup.files.mounts import Application
 from haop.backup.files.records import Selection
 from haop.backup.files.selection import EXCLUDED
 from haop.errors import HaopError, Refused
-from haop.file_sync import sizes
-from haop.file_sync.findings import abridged_list
-from haop.file_sync.records import SyncedMount, SyncedMounts
-from haop.file_sync.sizes import Size
 from haop.model.text import one_line, size
+from haop.steps.file_sync import sizes
+from haop.steps.file_sync.findings import abridged_list
+from haop.steps.file_sync.records import SyncedMount, SyncedMounts
+from haop.steps.file_sync.sizes import Size
 
 _OBVIOUS = (Omission.DATABASE_DATA, Omission.DATABASE_SOCKET, Omission.SOCKET, Omission.IN_MEMORY, EXCLUDED)
 

@@ -21,13 +21,13 @@ from haop.errors import Degraded, HaopError, Refused
 from haop.model.hint import Hint, with_folder
 
 if TYPE_CHECKING:
-    from haop.adoption.facts import AdoptionPlan
-    from haop.adoption.late_options import LateOptions
-    from haop.adoption.plan import AdoptOptions
-    from haop.adoption.repair import RepairPlan
     from haop.application.adoption_record import AdoptionRecord
     from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
+    from haop.steps.adoption.facts import AdoptionPlan
+    from haop.steps.adoption.late_options import LateOptions
+    from haop.steps.adoption.plan import AdoptOptions
+    from haop.steps.adoption.repair import RepairPlan
 
 _NODES = 2
 
@@ -134,14 +134,14 @@ def adopt(
         return
     if not container:
         raise Refused("name the Compose service or the container", hint=Hint("for example: haop adopt db", "adopt"))
-    from haop.adoption import lost_folder, repair, request
-    from haop.adoption import plan as planning
-    from haop.adoption.late_options import LateOptions
     from haop.application.adoption_record import AdoptionRecord
     from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.cli.output import adopt as results
     from haop.cli.output.store_setup import with_plan
+    from haop.steps.adoption import lost_folder, repair, request
+    from haop.steps.adoption import plan as planning
+    from haop.steps.adoption.late_options import LateOptions
 
     base, files = planning.resolve_compose_files(container, folder(ctx), file or ())
     become_owner((base / (directory or "")).resolve())
@@ -196,10 +196,10 @@ def _run(
     store: "OffsiteSetup",
     terminal: Terminal,
 ) -> None:
-    from haop.adoption import request
-    from haop.adoption.adopt import execute
     from haop.backup.store import changes
-    from haop.protect import ladder
+    from haop.steps.adoption import request
+    from haop.steps.adoption.adopt import execute
+    from haop.steps.protect import ladder
 
     if request.is_complete(plan):
         store.confirm_replacement(terminal)
@@ -212,11 +212,11 @@ def _run(
 
 
 def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
-    from haop.adoption.facts import AdoptionPlan
-    from haop.adoption.plan import system_identifier
     from haop.backup.store.setup import Owner
     from haop.core.cluster import Cluster
     from haop.core.project import load_folder
+    from haop.steps.adoption.facts import AdoptionPlan
+    from haop.steps.adoption.plan import system_identifier
 
     if isinstance(plan, AdoptionPlan) and not plan.was_protected:
         store.require_backups(plan.protection.backup)
@@ -227,11 +227,11 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
 
 
 def _choose_files(files: "FilesSetup", root: Path, plan: "AdoptionPlan | AdoptionRecord") -> None:
-    from haop.adoption.facts import AdoptionPlan
     from haop.backup.files.mounts import Application
     from haop.core.project import load_folder
     from haop.model.config.spec import node_image
-    from haop.protect.plan import application_of
+    from haop.steps.adoption.facts import AdoptionPlan
+    from haop.steps.protect.plan import application_of
 
     if isinstance(plan, AdoptionPlan):
         application = application_of(plan.container, root, plan.spec) if plan.override else None
@@ -259,10 +259,10 @@ def _plan(
     ctx: typer.Context, container: str, base: Path, directory: Path | None, options: "AdoptOptions", late: "LateOptions"
 ) -> tuple[Path, "AdoptionPlan | AdoptionRecord"]:
     """Plan the adoption; that of a protected container goes on with its folder, name and backups."""
-    from haop.adoption import plan as planning
-    from haop.adoption.facts import AdoptionPlan
     from haop.core.project import location
-    from haop.protect import conversion, ladder
+    from haop.steps.adoption import plan as planning
+    from haop.steps.adoption.facts import AdoptionPlan
+    from haop.steps.protect import conversion, ladder
 
     if root := ladder.find_folder(container, base, directory):
         if directory and (base / directory).resolve() != root:
@@ -288,9 +288,9 @@ def _plan(
 def _repair(
     plan: "RepairPlan", late: "LateOptions", store: "OffsiteSetup", *, dry_run: bool, yes: bool, as_json: bool
 ) -> None:
-    from haop.adoption import request
     from haop.cli.output import adopt as results
     from haop.cli.output.store_setup import with_plan
+    from haop.steps.adoption import request
 
     if not plan.lost:
         _warn_of_late_options(late, plan.root, plan.record)
@@ -313,8 +313,8 @@ def _warn_of_late_options(late: "LateOptions", root: Path, record: "AdoptionReco
 
     It is no error: a deployment script may repeat its `haop adopt` after the cluster has changed.
     """
-    from haop.adoption import request
     from haop.core.project import CONFIG, load
+    from haop.steps.adoption import request
 
     config, haop = request.short_path(root / CONFIG), request.command_prefix(root, record)
     for message, hint in late.unmet(load(root).spec, config):
@@ -347,11 +347,11 @@ def _ask_to_stop_with_stack() -> bool:
 
 
 def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool, as_json: bool) -> None:
-    from haop.adoption import request, undo
     from haop.cli.output import adopt as results
     from haop.core.operations import switchover
-    from haop.drift import alter_system, comparison
-    from haop.protect import ladder
+    from haop.steps.adoption import request, undo
+    from haop.steps.drift import alter_system, comparison
+    from haop.steps.protect import ladder
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else "adopt --undo"), Terminal(yes)
     root, name = cluster.project.root, cluster.project.spec.name
@@ -392,7 +392,7 @@ def _undo(ctx: typer.Context, container: str | None, *, dry_run: bool, yes: bool
 def _replace_data(
     ctx: typer.Context, action: str, named: str | None, *, dry_run: bool, yes: bool, as_json: bool
 ) -> None:
-    from haop.adoption.request import replace_data
+    from haop.steps.adoption.request import replace_data
 
     cluster = open_cluster(ctx, changing=f"adopt {action}", replacing=action != "--afresh")
     replace_data(cluster, action, named, Terminal(yes), dry_run=dry_run)

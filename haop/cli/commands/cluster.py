@@ -115,8 +115,8 @@ def up(
     heal.confirm_repair(cluster, terminal)
     show(results.before_up(cluster))
     if cluster.project.spec.follows:
-        from haop.drift import rollback
-        from haop.follow import follower
+        from haop.steps.drift import rollback
+        from haop.steps.follow import follower
 
         if from_backup or prune:
             raise Refused("a follower takes neither --from-backup nor --prune", hint=only_up())
@@ -151,10 +151,10 @@ def _start(
     cluster: "Cluster", terminal: Terminal, *, prune: bool, accept_loss: bool, carry_edits: bool
 ) -> tuple["Cluster", "Assessment"]:
     """Start a cluster that has its data, with the edits that the operator agrees to."""
-    from haop.adoption.lone_volume import MayLackCommits
     from haop.core.operations import images
     from haop.core.operations.up import up as operation
-    from haop.drift import carry, rollback
+    from haop.steps.adoption.lone_volume import MayLackCommits
+    from haop.steps.drift import carry, rollback
 
     images.before_plan(cluster, terminal)
     up = partial(operation, progress=terminal, consent=terminal.consent, prune=prune, accept_loss=accept_loss)
@@ -162,7 +162,7 @@ def _start(
     try:
         return carry.up_with_edits(cluster, terminal, start, is_agreed=carry_edits)
     except MayLackCommits as doubt:
-        from haop.adoption.request import use_lone_volume
+        from haop.steps.adoption.request import use_lone_volume
 
         return cluster, use_lone_volume(cluster, doubt, terminal)
 
@@ -194,7 +194,7 @@ def restart(
     from haop.cli.output.status import result
     from haop.core.operations import images
     from haop.core.operations.restart_request import run
-    from haop.drift import rollback
+    from haop.steps.drift import rollback
 
     cluster = open_cluster(ctx, changing="restart", reads=Reads.FOLDER)
     if rolling and not node:  # a restart in place keeps the containers
@@ -224,7 +224,7 @@ def down(
 
     cluster, terminal = open_cluster(ctx, changing="down"), Terminal(yes)
     if volumes:
-        from haop.move.services import remaining_services
+        from haop.steps.move.services import remaining_services
 
         if names := remaining_services(cluster.project):
             message = f"this also deletes the services that have not moved, with their data: {', '.join(names)}"

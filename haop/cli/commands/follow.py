@@ -75,8 +75,8 @@ def follow(
         _serve(ctx, serve)
         return
     from haop.cli.output import follow as follow_output
-    from haop.follow import request, setup
-    from haop.follow.application.setup import SyncOptions
+    from haop.steps.follow import request, setup
+    from haop.steps.follow.application.setup import SyncOptions
 
     def open_locked(root: Path) -> "Cluster":
         ctx.find_root().obj = root
@@ -137,7 +137,7 @@ def promote(
       haop promote --accept-loss   if the first machine is lost
     """
     from haop.cli.output import follow as follow_output
-    from haop.follow import promotion, promotion_plan
+    from haop.steps.follow import promotion, promotion_plan
 
     cluster, terminal = open_cluster(ctx, changing=None if dry_run else promotion.COMMAND), Terminal(yes)
     plan = promotion_plan.plan(cluster, accept_loss=accept_loss)
@@ -179,13 +179,13 @@ def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = Fal
       haop drill follower
     """
     from haop.cli.output.follow import drilled
-    from haop.follow.drill import run
+    from haop.steps.follow.drill import run
 
     show(drilled(run(open_cluster(ctx, changing="drill follower"), Terminal())), as_json)
 
 
 def _serve(ctx: typer.Context, text: str) -> None:
-    from haop.follow import offer
+    from haop.steps.follow import offer
 
     try:
         request = dict(json.loads(text))

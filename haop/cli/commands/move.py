@@ -62,7 +62,7 @@ def move(
       haop move --back
     """
     from haop.cli.output.move import result
-    from haop.move import request
+    from haop.steps.move import request
 
     if accept_loss and not back:
         raise Refused("--accept-loss is an option of --back", hint="haop move --back --accept-loss")

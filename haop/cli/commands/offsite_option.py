@@ -5,7 +5,6 @@ from pathlib import Path
 
 import typer
 
-from haop.adoption.request import command_prefix, folder_in_hints
 from haop.backup import post_restore
 from haop.backup.config import Archive
 from haop.backup.store import changes, recovery_file, setup
@@ -20,6 +19,7 @@ from haop.core.project import CONFIG, load
 from haop.errors import Refused
 from haop.model.finding import Finding
 from haop.model.hint import Hint
+from haop.steps.adoption.request import command_prefix, folder_in_hints
 from haop.system.dialogue import on_interrupt
 
 _NO_BACKUPS = "--offsite copies a folder of backups, and there is none"

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.core.cluster import Cluster
     from haop.core.operations.status import Assessment
-    from haop.protect.ladder import Undone
-    from haop.protect.plan import Plan
+    from haop.steps.protect.ladder import Undone
+    from haop.steps.protect.plan import Plan
 
 _EXAMPLE = "for example: haop protect db --backup /mnt/backups/shop"
 
@@ -81,7 +81,7 @@ def protect(
     from haop.cli.commands.files_option import FilesSetup
     from haop.cli.commands.offsite_option import OffsiteSetup
     from haop.core.project import location
-    from haop.protect import command, ladder, plan
+    from haop.steps.protect import command, ladder, plan
 
     changes_files = backup_files is not None or bool(exclude)
     if (undo or accept_data) and (
@@ -135,7 +135,7 @@ def protect(
 def _resume(cluster: "Cluster", store: "OffsiteSetup", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
-    from haop.protect import command, plan
+    from haop.steps.protect import command, plan
 
     root, spec = cluster.project.root, cluster.project.spec
     changes_files = store.files.is_wanted is not None or store.files.exclude
@@ -183,7 +183,7 @@ def _begin(
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
     from haop.core.operations import init
-    from haop.protect import command, plan
+    from haop.steps.protect import command, plan
     from haop.system.dialogue import on_interrupt
 
     may_ask = not (terminal.assumes_yes or dry_run or as_json)
@@ -219,7 +219,7 @@ def _go_on(
     from haop.backup.store.setup import Owner
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
-    from haop.protect import ladder
+    from haop.steps.protect import ladder
 
     store.test(Owner(project=undone.project, identifier=lambda: planned.facts.system))
     show(results.sentence(f"the backups and alerts of {undone.project.root.name} go on", is_last=False), as_json)
@@ -235,7 +235,7 @@ def _go_on(
 
 def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, database: str | None) -> None:
     from haop.backup.service import BackupService
-    from haop.protect.plan import is_repository
+    from haop.steps.protect.plan import is_repository
 
     repository = BackupService.of(cluster, running=False).archive.repository
     hint = Hint(f"to change that, edit {cluster.project.root}/haop.toml; then: haop up", "up")
@@ -247,7 +247,7 @@ def _require_same_options(cluster: "Cluster", base: Path, backup: str | None, da
 
 def _accept_data(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
-    from haop.protect import command
+    from haop.steps.protect import command
 
     why = command.other_data(cluster)
     text = (
@@ -264,7 +264,7 @@ def _accept_data(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_js
 
 def _undo(cluster: "Cluster", terminal: Terminal, *, dry_run: bool, as_json: bool) -> None:
     from haop.cli.output import protect as results
-    from haop.protect import command
+    from haop.steps.protect import command
 
     command.require_removable(cluster)
     container = cluster.project.spec.container

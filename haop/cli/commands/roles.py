@@ -197,7 +197,7 @@ def rebuild(
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}")
     if cluster.project.spec.follows:
-        from haop.follow.request import plan_rebuild, rebuild
+        from haop.steps.follow.request import plan_rebuild, rebuild
     else:
         from haop.backup.request import plan_rebuild, rebuild
     plan, decision, terminal = plan_rebuild(cluster, node, with_backup=from_backup), None, Terminal(yes)

@@ -6,11 +6,6 @@ from math import ceil
 from pathlib import Path
 from typing import Any
 
-from haop.adoption import memory
-from haop.adoption.facts import AdoptionPlan, Remark
-from haop.adoption.repair import RepairPlan
-from haop.adoption.request import container_name
-from haop.adoption.rules import PLAIN_DEFAULTS, shown_settings
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.override import Override
 from haop.cli.output import Result
@@ -20,6 +15,11 @@ from haop.model.config.spec import ClusterSpec, node_image
 from haop.model.hint import with_folder
 from haop.model.text import elapsed_seconds
 from haop.model.wrapping import display_width, wrap
+from haop.steps.adoption import memory
+from haop.steps.adoption.facts import AdoptionPlan, Remark
+from haop.steps.adoption.repair import RepairPlan
+from haop.steps.adoption.request import container_name
+from haop.steps.adoption.rules import PLAIN_DEFAULTS, shown_settings
 
 _COLUMNS = 80
 _PLAN_ROWS = 17  # of 24; the others have the command, four questions, and their answers

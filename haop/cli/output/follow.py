@@ -10,12 +10,12 @@ from haop.cli.output.status import result as status_result
 from haop.cli.output.status import status, without_errors
 from haop.core.cluster import Cluster
 from haop.core.operations.status import Assessment
-from haop.follow.application.readiness import Readiness
-from haop.follow.drill import FollowerDrillResult
-from haop.follow.findings import format_utc
-from haop.follow.promotion_plan import PromotionKind, PromotionPlan
 from haop.model.text import elapsed_seconds, one_line, seconds
-from haop.move.services import NEW_REPOSITORY_FINDINGS
+from haop.steps.follow.application.readiness import Readiness
+from haop.steps.follow.drill import FollowerDrillResult
+from haop.steps.follow.findings import format_utc
+from haop.steps.follow.promotion_plan import PromotionKind, PromotionPlan
+from haop.steps.move.services import NEW_REPOSITORY_FINDINGS
 
 
 def planned(schema: str, lines: Sequence[str]) -> Result:

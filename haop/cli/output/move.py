@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 from haop.cli.output import Result
 from haop.cli.output.cluster import started
-from haop.move.request import MoveOutcome
+from haop.steps.move.request import MoveOutcome
 
 _DRY_RUN = "dry run: nothing was changed; only the move itself can try the builds, the backup folders and the copy"
 

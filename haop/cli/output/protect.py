@@ -12,8 +12,8 @@ from haop.core.operations.init import Protection
 from haop.core.operations.status import Assessment
 from haop.model.authentication import ADMIN
 from haop.monitoring.config import service_name
-from haop.protect import setup
-from haop.protect.plan import Plan
+from haop.steps.protect import setup
+from haop.steps.protect.plan import Plan
 
 _PLAN_SCHEMA = "haop.protect/1"
 _PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop", "summarize_wal": "for incremental backups"}

@@ -28,6 +28,6 @@ CONTAINER = Deployment(
     has_service_network=True,
     has_guard=True,
     manages_nodes=False,
-    feature="haop.protect",
+    feature="haop.steps.protect",
 )
 DEPLOYMENTS = {deployment.runtime: deployment for deployment in (PROCESSES, COMPOSE, HOSTS, CONTAINER)}

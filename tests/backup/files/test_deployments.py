@@ -14,7 +14,7 @@ from haop.system.waiting import wait_until
 from tests.backup.files.application import uploads, write
 from tests.backup.files.test_snapshots import configure, restored, snapshots
 from tests.lost_machine.machines import lost_stack, restore
-from tests.protect.stack import DATA, plain
+from tests.steps.protect.stack import DATA, plain
 
 pytestmark = pytest.mark.timeout(1200)
 

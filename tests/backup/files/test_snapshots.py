@@ -16,7 +16,7 @@ import pytest
 from haop.core.project import toml_text
 from haop.system.waiting import wait_until
 from tests.backup.files.application import APP_USER, add_application, described, fill, uploads, write
-from tests.protect.stack import DATA, HAOP, plain
+from tests.steps.protect.stack import DATA, HAOP, plain
 
 pytestmark = pytest.mark.timeout(900)
 

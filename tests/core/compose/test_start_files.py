@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from haop.adoption import override_placement, override_setup
 from haop.application import override_file, start_command, without_override
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.steps.adoption import override_placement, override_setup
 from tests.unit.test_override_text import ON_ONE_MACHINE_BY_0_3, rendered, written
 
 FILES = {

@@ -18,7 +18,7 @@ from haop.backup.files.jobs import cache_volume
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions
 from haop.core.project import load
-from haop.move import successor
+from haop.steps.move import successor
 from haop.system.files import built_image_tag, shipped
 from haop.system.programs import run
 from haop.system.waiting import wait_until

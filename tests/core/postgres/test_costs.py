@@ -51,9 +51,9 @@ def test_hooks_of_features_import_nothing_that_only_some_commands_need() -> None
 
 @pytest.mark.quick
 def test_findings_of_an_adopted_stack_import_neither_adopt_nor_init() -> None:
-    script = "import sys, haop.adoption.findings; print(*sys.modules)"
+    script = "import sys, haop.steps.adoption.findings; print(*sys.modules)"
     modules = {*run((sys.executable, "-P", "-c", script)).stdout.split()}
-    assert {*NEVER_NEEDED, "haop.adoption.container", "haop.core.operations.init"} & modules == set()
+    assert {*NEVER_NEEDED, "haop.steps.adoption.container", "haop.core.operations.init"} & modules == set()
 
 
 @pytest.mark.runtimes("compose")

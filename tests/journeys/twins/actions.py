@@ -181,7 +181,7 @@ UPS = {
         ${compose/-f /-f $folder/} --project-directory $folder --env-file $folder/.env --profile '*' up --detach""",
 }
 
-# An edit of each key that haop/adoption/service_keys.py gives to the nodes. They print the same on all twins.
+# An edit of each key that haop/steps/adoption/service_keys.py gives to the nodes. They print the same on all twins.
 KEY_EDITS = {
     "build": edits.build_image_with_extension,
     "command": edits.add_option_to_command,

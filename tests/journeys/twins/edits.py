@@ -6,8 +6,8 @@ from contextlib import contextmanager
 import psycopg
 import yaml
 
-from haop.adoption.rules import OWN_CONNECTIONS
 from haop.application.markers import BEGIN
+from haop.steps.adoption.rules import OWN_CONNECTIONS
 from tests.journeys.twins.differences import Difference
 from tests.journeys.twins.routines import UP, carry_edits
 from tests.journeys.twins.stack import COMPOSE_FILE

@@ -7,7 +7,7 @@ from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRec
 from haop.core.project import CONFIG, ENV, Project, env_file, rendering, toml_text
 from haop.model.config.container import ContainerSpec
 from haop.model.config.spec import ClusterSpec, NodeSpec
-from haop.protect import conversion
+from haop.steps.protect import conversion
 
 NODES = (NodeSpec("db1", 5432, "data"), NodeSpec("db2", 5433))
 CLUSTER = ClusterSpec(name="shop", postgres=17, runtime="compose", database="a", owner="a", nodes=NODES, parameters={})

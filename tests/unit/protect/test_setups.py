@@ -13,8 +13,8 @@ from haop.clients.docker import engine
 from haop.errors import Refused
 from haop.model.config.container import ContainerSpec
 from haop.model.service import Endpoint
-from haop.protect import client, plan
-from haop.protect.runtime import ContainerRuntime
+from haop.steps.protect import client, plan
+from haop.steps.protect.runtime import ContainerRuntime
 from tests.unit.test_adoption import OLD
 
 TASK = {"com.docker.swarm.task.id": "mssxlr2fczs05hec5deojbgg4", "com.docker.swarm.service.name": "shop_db"}

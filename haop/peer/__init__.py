@@ -1,4 +1,0 @@
-"""The connection between a source and its follower, which `haop.follow` and `haop.file_sync` share.
-
-`settings.py` reads the table `[follow]`, `channel.py` sends requests over TLS, and `relay.py` joins two connections.
-"""

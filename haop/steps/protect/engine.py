@@ -1,0 +1,153 @@
+"""The engine of a protected container: it observes one server, and changes no role."""
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import replace
+from typing import NoReturn
+
+from haop.backup.config import Archive, archive_with_files
+from haop.clients.postgres.accounts import Accounts
+from haop.core.engines.nodes import Nodes
+from haop.core.project import Project, Secrets
+from haop.errors import DeadlineExceeded, Refused
+from haop.model.config.container import NODE
+from haop.model.finding import Finding, Severity, not_examined
+from haop.model.hint import Hint, only_up
+from haop.model.server import Role
+from haop.model.service import Service, State
+from haop.model.settings import ARCHIVE, Restarts
+from haop.model.status import ClusterStatus, Unreachable
+from haop.steps.protect import definition
+from haop.steps.protect.records import SWAP, Verdict
+from haop.steps.protect.runtime import ContainerRuntime
+from haop.steps.protect.server import is_running
+from haop.system.progress import Progress
+from haop.system.waiting import wait_until
+
+_START_SECONDS, _RECONNECT_SECONDS = 20.0, 8.0
+
+
+class ObservingEngine(Nodes):
+    """Only a whole restore stops or starts the container."""
+
+    guard_operations = None
+    runtime: ContainerRuntime
+
+    def __init__(self, project: Project, secrets: Secrets, runtime: ContainerRuntime, accounts: Accounts) -> None:
+        super().__init__(project, secrets, runtime, accounts)
+        self._server = runtime.server
+
+    def services(self) -> Mapping[str, Service]:
+        return {}
+
+    def observe(self, silent: frozenset[str] = frozenset()) -> ClusterStatus:
+        status = super().observe(silent)
+        (node,) = status.nodes
+        if isinstance(node, Unreachable) and node.service.state is State.RUNNING and not node.endpoint.port:
+            reason = "other data" if node.service.other_data else self._server.examine().why
+            return replace(status, nodes=(replace(node, reason=reason),))
+        return status
+
+    def role_on_disk(self, name: str, /) -> Role | None:
+        return Role.PRIMARY if name == NODE else None
+
+    def findings(self, status: ClusterStatus) -> Iterator[Finding]:
+        """Yield what keeps a running backup service from protecting a server that answers."""
+        if not status.primary or self.runtime.state(Archive.name).state is not State.RUNNING:
+            return
+        if (examined := self._server.examine()).verdict is Verdict.UNKNOWN:
+            yield not_examined("whether the container has the data of the backups", examined.why)
+        elif not status.sender(ARCHIVE) and not self._awaits_archive(_RECONNECT_SECONDS):
+            yield Finding(
+                code="backup-disconnected",
+                severity=Severity.ERROR,
+                node=Archive.name,
+                message="the backup service receives no WAL: new writes have no backup",
+                hint=only_up("set up haop's roles and rules again") + f"; if it stays: haop logs --node {Archive.name}",
+            )
+        if self.runtime.has_outdated_image():
+            # Without a hint, which would change the exit code of `haop status --strict`.
+            message = "the container has a new image; to test the backups with it: haop up --yes"
+            yield Finding(code="restart-needed", severity=Severity.INFO, message=message)
+
+    def check(self, services: Mapping[str, Service]) -> None:
+        """Record the container's definition, if it goes to the offsite store, or leads to the files to back up."""
+        sidecars = self.spec.sidecars
+        if archive_with_files(sidecars) or any(each.include_configuration for each in sidecars.values()):
+            definition.record(self.runtime)
+
+    def converge(
+        self,
+        services: Mapping[str, Service],
+        progress: Progress,
+        *,
+        accept_loss: bool = False,
+        before_clones: Callable[[], None] | None = None,
+    ) -> str:
+        """Start haop's services, and set the server up for them if it has the data of the backups."""
+        from haop.steps.protect import setup, swap  # noqa: PLC0415 - `haop status` needs neither
+
+        if SWAP.exists(self.project):
+            with progress.step("end the interrupted restore"):
+                swap.resume(self.runtime)
+        names = [name for name in services if not self.spec.sidecars[name].is_guard]  # its feature starts the guard
+        if started := [name for name in names if self.runtime.state(name).state is not State.RUNNING]:
+            with progress.step(f"start {', '.join(started)}"):
+                for name in started:
+                    self.runtime.resume(name)
+                    self.runtime.start(services[name])
+        with suppress(DeadlineExceeded):  # the status says why
+            wait_until(self._is_examined, deadline=_START_SECONDS, pause=0.3, waiting_for=f"{self.spec.container}")
+        if self._server.examine().verdict is Verdict.OWN:
+            with progress.step("set up haop's roles, rules and settings"):
+                setup.add(self._server.client(), self.secrets)
+                if not self.observe().sender(ARCHIVE):  # it gets no address before its roles exist
+                    self._server.examine(again=True)
+        return f"started {', '.join(started)}" if started else "nothing to start"
+
+    def _is_examined(self) -> bool:
+        can_be = is_running(self._server.inspect()) and self.runtime.stack.is_running(Archive.name)
+        return not can_be or self._server.examine().verdict is not Verdict.UNKNOWN
+
+    def _awaits_archive(self, seconds: float) -> bool:
+        """Wait until the backup service receives WAL; return False if it does not, although there is a primary."""
+
+        def is_settled() -> bool:
+            status = self.observe()
+            return not status.primary or status.sender(ARCHIVE) is not None
+
+        with suppress(DeadlineExceeded):
+            return wait_until(is_settled, deadline=seconds, pause=0.3, waiting_for="the archive")
+        return False
+
+    def await_streaming(self, nodes: frozenset[str], deadline: float) -> ClusterStatus:
+        return self.observe()
+
+    def pending(self, outdated: Collection[str] = ()) -> Restarts:
+        return Restarts(settings={}, outdated=tuple(outdated))
+
+    def stop(self, node: str) -> None:
+        self.runtime.stop(node)  # only an orphan of haop's own stack
+
+    def activate_restored_data(self, node: str, primary: str) -> None:
+        from haop.steps.protect import swap  # noqa: PLC0415 - see above
+
+        swap.replace_data(self.runtime)
+
+    def has_lost(self, node: str) -> bool:
+        return False
+
+    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
+        return nullcontext()
+
+    def save_discarded_wal(self) -> str:
+        return ""
+
+    def _do_nothing(self, *_: object, **__: object) -> None:
+        pass
+
+    def _refuse(self, *_: object, **__: object) -> NoReturn:
+        raise Refused("that needs a cluster", hint=Hint("make one: haop adopt", "adopt"))
+
+    plan_host_changes = record_hosts = await_replay = _do_nothing
+    pause = restart = switchover = failover = rejoin = rebuild = _refuse

@@ -1,0 +1,80 @@
+"""The guard of a protected container. It follows the container and sends the alerts, and never starts or stops it.
+
+No failover can be delayed here, so the monitoring runs in the same process, which halves the memory.
+"""
+
+import threading
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from haop.backup.files.feature import FEATURE as FILE_BACKUP
+from haop.core.cluster import Cluster, trends
+from haop.errors import HaopError
+from haop.guard import failed_services, process
+from haop.guard.lifetime import Lifetime
+from haop.guard.problems import Problems, describe_error, run_supervised
+from haop.model.settings import ARCHIVE
+from haop.steps.protect import setup
+from haop.steps.protect.records import Verdict
+from haop.steps.protect.runtime import ContainerRuntime
+from haop.system.clock import scaled
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+_LOOK_SECONDS, _LOOKS_FOR_A_SESSION = 2.0, 15
+
+
+def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> None:
+    """Run until the event is set, another guard has taken over, or the configuration has changed."""
+    problems = Problems()
+    lifetime = Lifetime(cluster.project, lock, lambda subject, error: problems.report(subject, describe_error(error)))
+    lifetime.begin(until, problems)
+    threads: dict[str, Callable[[], None]] = {
+        "container": _ContainerWatch(cluster, until).follow,
+        "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
+        "trends": partial(_sample_trends, cluster, until),
+    }
+    threads |= {name: partial(work, cluster, until) for name, work in FILE_BACKUP.guard_threads(cluster).items()}
+    if cluster.is_monitored:
+        from haop.monitoring import of_guard  # noqa: PLC0415 - it takes memory
+
+        threads["monitoring"] = partial(of_guard.run, cluster, until.wait)
+    for name, work in threads.items():
+        run_supervised(name, work, until, problems)
+    while not until.is_set() and lifetime.goes_on(next(iter(problems.current()), None)):
+        try:
+            process.write_status(cluster.project, {"doing": process.IDLE, "problems": problems.current()})
+        except (HaopError, OSError) as error:
+            problems.report("status", describe_error(error))
+        until.wait(_LOOK_SECONDS)
+    until.set()
+    lifetime.end()
+
+
+class _ContainerWatch:
+    """Keeps the backups going through the starts and recreations of the user's container."""
+
+    def __init__(self, cluster: Cluster, until: threading.Event) -> None:
+        assert isinstance(cluster.runtime, ContainerRuntime)
+        self._cluster, self._server, self._until = cluster, cluster.runtime.server, until
+        self._start_with_rules = ""
+
+    def follow(self) -> None:
+        """Examine the server after each start of its container, and now and then if no WAL arrives."""
+        for _ in range(_LOOKS_FOR_A_SESSION):
+            examined = self._server.examine()
+            if examined.verdict is Verdict.OWN and examined.of != self._start_with_rules:
+                with suppress(HaopError):  # it has stopped again; the status reports rules that stay away
+                    setup.restore_rules(self._server.client())
+                    self._start_with_rules = examined.of
+            if self._until.wait(_LOOK_SECONDS):
+                return
+        if not self._cluster.engine.observe().sender(ARCHIVE):  # an image may restart PostgreSQL within the container
+            self._server.examine(again=True)
+
+
+def _sample_trends(cluster: Cluster, until: threading.Event) -> None:
+    trends.sample(cluster)
+    until.wait(scaled(trends.INTERVAL_SECONDS))

@@ -1,0 +1,171 @@
+"""Examines the server of the user's container after each start, and tells the backup service where it is.
+
+The guard does that within seconds, and so does every command that looks at the container. Until then the backup service
+receives nothing, so other data never reach the repository.
+"""
+
+import json
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import asdict, replace
+from typing import Any
+
+from haop.application.data_directory import DataDirectory
+from haop.backup.config import Archive
+from haop.clients.postgres.connection import query
+from haop.core.project import Project, Secrets
+from haop.errors import HaopError
+from haop.model.config.container import NODE
+from haop.steps.protect import client, lineage
+from haop.steps.protect.client import ContainerClient, WithUsersContainer
+from haop.steps.protect.lineage import ServerWal, WalEnd
+from haop.steps.protect.records import EXAMINATION, ORIGIN, Examination, Origin, Verdict
+from haop.system.clock import SYSTEM_CLOCK
+
+_MAX_RETRY_SECONDS = 20.0
+_DOCKER_STOP_SECONDS = 10
+_SENDER_MILLISECONDS = 3000
+_END_OTHER_DATA = {"restore", "protect --accept-data"}  # actions of the audit trail
+
+
+class ProtectedServer:
+    """The PostgreSQL server in the user's container."""
+
+    def __init__(self, project: Project, secrets: Secrets) -> None:
+        self._project, self._secrets = project, secrets
+        self.containers = WithUsersContainer(project, secrets.cluster_id)
+        self._last = Examination()
+        self._first_tried_at = self._retry_at = 0.0
+        self._lock = threading.Lock()
+
+    def inspect(self) -> dict[str, Any] | None:
+        """Return Docker's details of the container; None if there is none."""
+        return self.containers.inspect(NODE)
+
+    def client(self) -> ContainerClient:
+        """Return the client for the container, which must run."""
+        return ContainerClient(self.containers, self.containers.id(NODE), self._secrets.admin_password)
+
+    def last_examination(self) -> Examination:
+        """Return the last examination with a certain verdict; it may be of an earlier start."""
+        return EXAMINATION.read_if_intact(self._project) or Examination()
+
+    def examine(self, *, again: bool = False) -> Examination:
+        """Return where the server is, and whose data it has. Unless `again`, a result holds until the next start.
+
+        Raises:
+            HaopError: Docker does not answer.
+        """
+        with self._lock:
+            found, backup = self.inspect(), self.containers.inspect(Archive.name)
+            hosts = client.addresses(self.containers, found) if found and is_running(found) else ()
+            key = " ".join((_start_of(found), _start_of(backup), *hosts))
+            stored, now = self.last_examination(), time.monotonic()
+            if stored.of == key and not again:
+                return stored
+            if self._last.of != key:
+                self._first_tried_at = now
+            elif now < self._retry_at and not again:
+                return self._last
+            self._last = replace(self._examine(found, stored, has_archive=is_running(backup)), of=key)
+            # A server that is starting is asked often, and one that stays silent gets few lines in its log.
+            self._retry_at = time.monotonic() + min(1 + (now - self._first_tried_at) / 4, _MAX_RETRY_SECONDS)
+            if self._last.verdict is not Verdict.UNKNOWN:
+                self._store(stored)
+            return self._last
+
+    def _examine(self, found: Mapping[str, Any] | None, stored: Examination, *, has_archive: bool) -> Examination:
+        result = Examination(why="it does not run")
+        try:
+            if not (found and is_running(found)):
+                # Another container may get its address. A paused one keeps it.
+                self._tell_archive(has_archive=has_archive and not (found and found["State"]["Paused"]))
+                return result
+            # If psql gets no session, a connection still tells why.
+            if guess := client.routes(self.containers, found, stored.port or 5432, is_local=self._is_local):
+                result = replace(result, host=guess[0].host, port=guess[0].port)
+            end, problem = self._wal_end() if has_archive else (WalEnd(), "the backup service does not run")
+            server = self._ask(found, end)
+            verdict, why = lineage.judge(end, server, self._project.spec.postgres, self._last_verdict(stored))
+            if problem and stored.has_other_data and stored.of.startswith(_start_of(found)):
+                return stored
+            if verdict is not Verdict.OWN:
+                self._tell_archive(has_archive=has_archive)
+                return Examination(verdict=verdict, why=why)
+            if not (routes := client.routes(self.containers, found, server.port, is_local=self._is_local)):
+                return replace(result, why="haop cannot reach its port")
+            result = Examination(host=routes[0].host, port=routes[0].port, why=problem)
+            if not problem:
+                address = routes[1].host, str(routes[1].port), server.started, _sender_timeout(found)
+                self._tell_archive(*address if server.has_roles else ())  # failed logins would fill the server's log
+                result = replace(result, verdict=verdict, gap=lineage.unproven_gap(end, server))
+        except HaopError as error:
+            return replace(result, why=error.message)
+        return result
+
+    def _last_verdict(self, stored: Examination) -> Verdict:
+        """Return the last certain verdict. If its record is damaged, the audit trail tells of an old copy.
+
+        Once such a copy has removed the last archived segment, nothing else tells it from a gap in the archive.
+        """
+        if stored.verdict is Verdict.UNKNOWN and EXAMINATION.exists(self._project):
+            for event in self._project.newest_events():
+                if event.action == "other data" or (event.action in _END_OTHER_DATA and event.outcome == "done"):
+                    return Verdict.OLDER if event.detail == lineage.OLDER_REASON else Verdict.UNKNOWN
+        return stored.verdict
+
+    @property
+    def _is_local(self) -> bool:
+        return not self._project.placement.no_home
+
+    def _ask(self, found: Mapping[str, Any], end: WalEnd) -> ServerWal:
+        inside = self.client()
+        if (old := inside.container).project and old.service:
+            data = DataDirectory.of_container(found)
+            with suppress(OSError):  # only a renamed or removed container needs it
+                ORIGIN.write(
+                    self._project,
+                    Origin(project=asdict(old.project), service=old.service, volume=data.volume if data else None),
+                )
+        variables = f"\\set segment '{end.segment}'\n\\set offset {end.offset}\n\\set length {len(end.content)}\n"
+        return ServerWal(**json.loads(inside.sql(variables + query("steps/protect/wal"))))
+
+    def _wal_end(self) -> tuple[WalEnd, str]:
+        """Return the end of the archived WAL, or why it cannot be read."""
+        try:
+            return WalEnd.parse(self._backup_script("wal_end")), ""
+        except (HaopError, ValueError) as error:
+            return WalEnd(), f"the repository cannot be read: {error}"
+
+    def _tell_archive(self, *server: str, has_archive: bool = True) -> None:
+        if has_archive:
+            self._backup_script("server", *server)
+
+    def _backup_script(self, *arguments: str) -> str:
+        return self.containers.execute(Archive.name, "timeout", "20", "sh", "/etc/haop/backup.sh", *arguments)
+
+    def _store(self, before: Examination) -> None:
+        with suppress(OSError):  # with a full disk, the examination is repeated
+            if self._last != before:
+                EXAMINATION.write(self._project, self._last)
+            if self._last.has_other_data and not before.has_other_data:
+                self._project.record("other data", "found", at=SYSTEM_CLOCK.now(), node=NODE, detail=self._last.why)
+            if self._last.gap and self._last.gap != before.gap:
+                self._project.record("archive gap", "found", at=SYSTEM_CLOCK.now(), node=NODE, detail=self._last.gap)
+
+
+def is_running(found: Mapping[str, Any] | None) -> bool:
+    """Return whether programs can be run in an inspected container."""
+    return bool(found and found["State"]["Status"] == "running")
+
+
+def _start_of(found: Mapping[str, Any] | None) -> str:
+    return f"{found['Id'][:12]}@{found['State']['StartedAt']}" if found and is_running(found) else "-"
+
+
+def _sender_timeout(found: Mapping[str, Any]) -> str:
+    """Return the `wal_sender_timeout` that ends a frozen receiver well within Docker's stop timeout."""
+    seconds = found["Config"].get("StopTimeout") or _DOCKER_STOP_SECONDS
+    return f"{min(_SENDER_MILLISECONDS, seconds * 400) if seconds > 0 else _SENDER_MILLISECONDS}ms"

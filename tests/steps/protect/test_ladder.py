@@ -1,0 +1,102 @@
+"""Adoptions of a protected container that do not succeed at once, and the way back from a cluster."""
+
+import subprocess
+
+import pytest
+
+from haop.errors import HaopError
+from haop.steps.adoption import verification
+from haop.system.waiting import wait_until
+from tests import support
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
+from tests.steps.protect.stack import HAOP, plain, protected
+
+pytestmark = pytest.mark.timeout(1800)
+ROLES = "SELECT string_agg(rolname, ' ' ORDER BY rolname) FROM pg_roles WHERE rolname !~ '^pg_'"
+
+
+def adoption(reference="db"):
+    return "adopt", reference, "--yes", "--first-port", str(support.free_ports(3))
+
+
+def test_failed_adoptions_leave_the_container_protected(haop, monkeypatch):
+    def fail(*_):
+        raise HaopError("it was made to fail")
+
+    with protected() as shop:
+        config, roles = (shop.project / "haop.toml").read_text(), shop.sql(ROLES)
+        with (shop.project / ".env").open("a") as env:
+            env.write("OFFSITE_PASSWORD=to open it\n")
+        assert "--yes" in shop.haop("adopt", "db", code=2)
+        assert "keeps both" in shop.haop(*adoption(), "--name", "other", code=2)
+        for step, code in (("rehearse", 2), ("verify", 1)):
+            with monkeypatch.context() as patch:
+                patch.setattr(verification, step, fail)
+                done = haop("-C", str(shop.folder), *adoption())
+            assert (done.code, "made to fail" in done.err, "protected as before" in done.err) == (code, True, True), (
+                done
+            )
+            shop.write()
+            shop.await_archive()
+            assert shop.problems(0) == []
+            assert sorted(shop.folder.iterdir()) == [shop.folder / "compose.yaml", shop.project]
+            assert ((shop.project / "haop.toml").read_text(), shop.sql(ROLES)) == (config, roles)
+            assert "to open it" in (shop.project / ".env").read_text()
+            assert shop.sql("TABLE pg_replication_slots") == ""
+
+
+def test_killed_adoption_by_name_goes_on_and_its_undo_keeps_the_store():
+    with plain() as shop, Store(docker_bridge()).running() as store:
+        project, copied = shop.folder / f"{shop.name}-safe", shop.repository / "offsite.backups"
+
+        def await_upload():
+            newest = max(shop.repository.glob("backups/*.info")).stem
+            wait_until(lambda: copied.exists() and newest in copied.read_text(), deadline=240, waiting_for="the upload")
+
+        shop.protect("--name", project.name)
+        with (project / "haop.toml").open("a") as config, (project / ".env").open("a") as env:
+            config.write(f'\n[offsite]  # ask Ana\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n')
+            env.write(f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
+        shop.haop("up")
+        await_upload()
+        command = adoption(shop.container)
+        with subprocess.Popen((*HAOP, *command), cwd=shop.folder, stderr=subprocess.PIPE, text=True) as killed:
+            assert any("apply the configuration" in line for line in killed.stderr)
+            killed.kill()
+        assert "no backups and alerts" in shop.haop("-C", project.name, "backup", code=2)
+        orders = shop.write()
+        assert shop.sql("TABLE pg_replication_slots") == ""
+
+        done = shop.haop(*command, "--json")
+        assert (done["done"], done["folder"]) == (True, str(project))
+        assert f"haop protect {shop.container}" in shop.haop("-C", project.name, "adopt", "--undo", "--yes")
+        assert (shop.sql(ROLES), shop.sql("SHOW wal_keep_size"), shop.orders()) == ("shop", "0", orders)
+        shop.haop("protect", shop.container, "--yes")
+
+        await_upload()
+        assert (shop.repository / "offsite.line").read_text().split()[0] == "original"
+        assert shop.haop("backup", "list").count("can be restored") == 1
+        assert "ask Ana" in (project / "haop.toml").read_text()
+        assert shop.haop("events").count("protect db done") == 2
+
+
+def test_container_starts_on_a_backup_of_its_upgraded_cluster():
+    with plain(image="postgres:15") as shop:
+        shop.haop(*adoption(), "--backup", str(shop.repository))
+        shop.haop("upgrade", "--to", "17", "--by-dump", "--image", "postgres:17", "--yes")
+        orders = shop.write()
+        shop.haop("restore-point", "cluster")
+        shop.write()
+        shop.edit(image="postgres:17")
+        assert "haop protect db" in shop.haop("adopt", "--undo", "--yes")
+        assert shop.haop("protect", "db", "--dry-run", "--json")["repository"] == str(shop.repository)
+        assert "has old data" in shop.haop("protect", "db", "--yes")
+
+        shop.docker("compose", "down", "--volumes")
+        shop.haop("restore", "--to-name", "cluster", "--yes")
+
+        over_network = ("psql", "postgres://shop:the-secret-of-shop@db", "-Atc", "SELECT count(*) FROM orders")
+        assert shop.docker("exec", shop.container, *over_network) == str(orders)
+        shop.haop("protect", "--undo", "--yes")
+        assert shop.sql(ROLES) == "shop"

@@ -1,0 +1,198 @@
+"""The whole restore of a protected container, also interrupted; other data, and both ways out."""
+
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from haop.core.project import load
+from haop.steps.protect import swap
+from haop.steps.protect.records import SWAP
+from haop.system.waiting import wait_until
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
+from tests.steps.protect.stack import DATA, protected
+
+pytestmark = pytest.mark.timeout(900)
+_TRACES = (
+    "SELECT (SELECT count(*) FROM pg_roles WHERE rolname ~ 'haop') + (SELECT count(*) FROM "
+    "pg_hba_file_rules WHERE user_name::text ~ 'haop')"
+)
+
+
+@pytest.fixture(scope="module")
+def shop():
+    with protected() as stack:
+        yield stack
+
+
+def copy_files(source, target):
+    subprocess.run(("rsync", "-a", "--delete", f"{source}/", target), check=True)
+
+
+def test_restore_keeps_old_data_configuration_and_passwords(shop):
+    orders = shop.write()
+    shop.haop("restore-point", "before")
+    shop.sql("SELECT setval('orders_id_seq', 90000)")
+    shop.sql("DELETE FROM orders WHERE id > 7", "ALTER SYSTEM SET work_mem = '9MB'", "ALTER ROLE shop PASSWORD 'new'")
+    kept = "SELECT rolpassword, pg_postmaster_start_time() FROM pg_authid WHERE rolname = 'shop'"
+    before = shop.sql(kept)
+    shop.haop("restore", "--to-name", "before", code=2)  # nobody has answered the question
+    assert shop.sql(kept) == before
+
+    printed = shop.haop("restore", "--to-name", "before", "--keep-sequences", "--yes")
+    volume = re.search(r"docker volume rm (\S+)", printed)[1]
+
+    assert shop.sql("SELECT nextval('orders_id_seq')") == "90001"
+    assert (shop.orders(), shop.sql("SHOW work_mem")) == (orders, "9MB")
+    assert shop.sql(kept).split("|")[0] == before.split("|")[0]
+    assert shop.sql("SELECT to_regrole('postgres')") == ""
+    assert [*shop.volume().glob("*haop*")] == []
+    count = "echo 'SELECT count(*) FROM orders' | postgres --single shop"
+    assert 'count = "7"' in shop.docker(
+        "run", "--rm", "-upostgres", f"-v{volume}:{DATA}", "postgres:17", "sh", "-c", count
+    )
+
+
+class Killed(BaseException):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("renames", "is_record_damaged"),
+    [(0, False), (9, False), (33, False), (12, True)],
+    ids=["before the first rename", "among the old files", "among the new files", "with a damaged record"],
+)
+def test_container_does_not_start_during_the_swap_and_up_ends_it(shop, haop, monkeypatch, renames, is_record_damaged):
+    orders, real = shop.write(), swap._run
+    shop.haop("restore-point", f"swap-{renames}")
+    shop.write()
+
+    def killed_in_swap(runtime, record, *step, **options):
+        if step != ("swap",):
+            return real(runtime, record, *step, **options)
+        mv = f'mv() {{ echo >>/tmp/n; [ "$(wc -l </tmp/n)" -le {renames} ] && command mv "$@"; }}; swap'
+        with pytest.raises(Exception, match="exit code 1"):
+            real(runtime, record, "eval", mv)
+        raise Killed
+
+    monkeypatch.setattr(swap, "_run", killed_in_swap)
+    with pytest.raises(Killed):
+        haop("-C", str(shop.project), "restore", "--to-name", f"swap-{renames}", "--yes")
+    if is_record_damaged:
+        SWAP.path(load(shop.project)).write_bytes(bytes(100))
+
+    shop.docker("compose", "up", "--detach", "--force-recreate")
+    restarts = ("inspect", "--format", "{{.RestartCount}}", shop.container)
+    wait_until(lambda: shop.docker(*restarts) != "0", deadline=60, pause=0.3, waiting_for="a failed start")
+    log = shop.run("docker", "logs", shop.container)
+    assert not re.search("initdb|database system|starting PostgreSQL", log.stdout + log.stderr)
+    assert "interrupted" in shop.problems(4)
+    assert ("is cancelled" in shop.haop("up")) == (renames == 0)
+    assert shop.orders() == (orders + 1 if renames == 0 else orders)
+    assert [*shop.volume().glob("*haop*")] == []
+
+
+def test_ctrl_c_before_the_swap_says_that_nothing_was_restored(shop, haop, monkeypatch):
+    real = swap._run
+
+    def interrupted(runtime, record, *step, **options):
+        answer = real(runtime, record, *step, **options)
+        if step[0] == "fill":
+            raise KeyboardInterrupt
+        return answer
+
+    monkeypatch.setattr(swap, "_run", interrupted)
+    done = haop("-C", str(shop.project), "restore", "--latest", "--yes")
+    assert (done.code, "nothing was changed" in done.err) == (130, True)
+    assert (shop.problems(0), [*shop.volume().glob("*haop*")]) == ([], [])
+
+
+def test_restore_starts_no_second_server_on_the_volume(shop):
+    orders, rescue = shop.write(), f"{shop.name}-rescue"
+    shop.haop("restore-point", "rescue")
+    shop.docker("compose", "stop")
+    shop.docker("run", "--detach", f"--name={rescue}", f"-v{shop.name}_data:{DATA}", "postgres:17")
+    assert f"{rescue} runs PostgreSQL" in shop.haop("restore", "--to-name", "rescue", "--yes", code=1)
+    assert shop.docker("inspect", "--format", "{{.State.Running}}", shop.container) == "false"
+    shop.docker("rm", "--force", rescue)
+    shop.up()
+    shop.haop("up")
+    assert shop.orders() == orders
+
+
+def test_new_data_are_not_touched_and_no_backup_expires(shop):
+    orders = shop.write()
+    shop.docker("compose", "down", "--volumes")
+    shop.up()
+    assert "haop protect --accept-data" in shop.haop("up", code=3)
+    assert shop.problems(3) == ["other-data"]
+    assert "no backup expires" in shop.haop("backup", "prune", code=1)
+    assert shop.sql(_TRACES) == "0"
+    shop.haop("restore", "--latest", "--yes")
+    assert shop.orders() == orders
+
+
+def test_old_copy_is_found_after_it_has_written_past_the_archive(shop, folder):
+    shop.docker("compose", "stop")
+    copy_files(shop.volume(), folder / "copy")
+    shop.up()
+    orders = shop.write()
+    shop.await_archive()
+    shop.docker("stop", shop.guard)  # the backup service still has the address
+    shop.docker("compose", "stop")
+    archived = {path.name: path.read_bytes() for path in shop.repository.glob("wal/*.partial")}
+    copy_files(folder / "copy", shop.volume())
+    shop.up()
+    shop.sql("INSERT INTO orders (note) SELECT generate_series(1, 5000)")
+    shop.haop("up", code=3)
+
+    assert shop.problems(3) == ["other-data"]
+    assert {path.name: path.read_bytes() for path in shop.repository.glob("wal/*.partial")} == archived
+
+    shop.haop("protect", "--accept-data", "--yes")
+    assert "set aside" in shop.haop("backup", "list")
+    shop.haop("restore", "--latest", "--yes")
+    assert shop.orders() == orders - 1 + 5000
+
+
+def test_own_major_upgrade_refuses_a_restore_and_can_be_accepted(shop):
+    shop.docker("compose", "down", "--volumes")
+    shop.edit(image="postgres:18", volumes=["data:/var/lib/postgresql"])
+    shop.up()
+    shop.sql("CREATE TABLE orders (id serial)")
+    assert shop.problems(3) == ["other-data"]
+    assert "has PostgreSQL 18" in shop.haop("restore", "--latest", "--yes", code=2)
+
+    shop.haop("protect", "--accept-data", "--yes")
+    orders = shop.write()
+    shop.docker("compose", "down", "--volumes")
+    shop.haop("restore", "--latest", "--yes")
+    assert shop.orders() == orders
+
+
+def test_lost_machine_comes_back_from_the_offsite_store(shop):
+    with Store(docker_bridge()).running() as store:
+        with (shop.project / "haop.toml").open("a") as config, (shop.project / ".env").open("a") as env:
+            config.write(f'\n[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n')
+            env.write(f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
+        orders = shop.write()
+        shop.haop("backup", "--full")
+        newest = max(shop.repository.glob("backups/*.info")).stem
+        shop.haop("up")
+        copied = shop.repository / "offsite.backups"
+        wait_until(
+            lambda: copied.exists() and newest in copied.read_text(), deadline=240, pause=1, waiting_for="the upload"
+        )
+
+        shop.remove()
+        for lost in (shop.repository, shop.project / ".haop"):
+            shutil.rmtree(lost)
+        shop.repository.mkdir()
+        shop.up()
+        shop.haop("up", "--from-backup", "--yes")
+
+        assert shop.orders() == orders
+        assert "OFFSITE_PASSWORD" in shop.haop("protect", "--undo", "--yes")
+        assert "to open it" in (shop.project / ".env").read_text()

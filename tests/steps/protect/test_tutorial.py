@@ -1,0 +1,103 @@
+"""The tutorial docs/tutorial.md, run on a terminal as it is printed, and compared with the screens that it shows."""
+
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import terminal
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
+from tests.cli.test_readme import ROOT, containers_of, environment_with
+from tests.conftest import require_compose
+from tests.steps.protect.stack import Stack
+
+PAGE = (ROOT / "docs" / "tutorial.md").read_text()
+ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
+# The reader copies these commands from the previous screen.
+COPIED = ("haop restore --undo", "haop psql --superuser -f")
+# What differs between two runs: dates and times, also within names; sizes; positions in the WAL or in a file.
+VARIES = re.compile(r"\S*\d[-:./_T]\w*\d\S*|\d+(?= [kMG]?(B|s)\b)|(?<= )[kMG]?B\b|(?<=<stdin>:)\d+")
+
+
+@pytest.mark.usefixtures("default_timings")
+@pytest.mark.timeout(900)
+def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
+    require_compose()
+    assert not containers_of("bookshop"), "a stack with the tutorial's name is on this machine already"
+    with Store(docker_bridge()).running() as store:
+        try:
+            screens = run(folder, {"OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY, "OFFSITE_ENDPOINT": store.url})
+            assert not containers_of("bookshop") + containers_of("bookshop-ha")
+        finally:
+            remove(folder)
+    counts = [screen for command, _, screen in screens if "count(*)" in command]
+    assert [re.findall(r"\d+", screen)[:3] for screen in counts] == [["5001", "10", "42"]] * 2
+    assert (folder / "bookshop/compose.yaml").read_text() == block("yaml")
+    for command, shown, screen in screens:
+        assert not missing(shown, screen), f"{command}\n{screen}"
+        if command.startswith("haop"):  # psql wraps no notice, and haop no SQL that is to be copied
+            terminal.assert_fits(re.sub(r"(?m)^(psql:| *haop psql ).*", "", screen))
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("screen", "expected"),
+    [
+        ("first\nlong\nline at 9:30, 25 MB\nother\nlast", []),
+        ("long line at 9:30, 25 MB", ["last"]),
+        ("last\nlong line at 9:30, 25 MB", ["last"]),
+        ("short line at 9:30, 25 MB\nlast", ["long line at 14:02:11, 900 kB"]),
+    ],
+)
+def test_screen_must_have_the_shown_lines_in_their_order(screen, expected):
+    assert missing("long line at 14:02:11, 900 kB\n...\nlast\n", screen) == expected
+
+
+def run(folder, key):
+    """Return each command, with the screen that the page shows and the real screen."""
+    assert re.findall(r"export (\w+)=", block("sh")) == [*key]
+    environment, screens, screen = environment_with(Path(sys.executable).parent, "compose"), [], ""
+    for printed, shown in re.findall(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)", PAGE):
+        command = printed.replace("my-backups", BUCKET)
+        if beginning := next(filter(command.startswith, COPIED), None):
+            command = re.search(rf"{beginning} \S+", screen)[0]
+        if command.startswith("docker compose up"):
+            (folder / "compose.yaml").write_text(block("yaml"))
+        variables = key if "--offsite" in command else {}  # the restore has only the recovery file
+        screen = terminal.run(command, folder, environment | variables, answers=ANSWERS)
+        print(f"$ {command}\n{screen}", flush=True)
+        if command.startswith("cd "):
+            folder = Path(os.path.normpath(folder / command.removeprefix("cd ")))
+        screens.append((command, shown.replace("my-backups", BUCKET), screen))
+    return screens
+
+
+def block(language):
+    return re.search(rf"(?ms)^```{language}\n(.*?)^```", PAGE)[1]
+
+
+def missing(shown, screen):
+    """Return the shown lines that the screen lacks. Line breaks do not count, because they depend on paths."""
+    rest, lacking = words(screen), []
+    for line in shown.splitlines():
+        if line.strip() not in {"", "..."}:
+            _, found, after = rest.partition(words(line))
+            rest = after if found else rest
+            lacking += [] if found else [line]
+    return lacking
+
+
+def words(text):
+    return VARIES.sub("N", " ".join(text.split()))
+
+
+def remove(folder):
+    stack = Stack(folder, {})
+    stack.name = "bookshop"
+    stack.docker("rm", "--force", "bookshop-ha-guard-1")  # else it would create the others again
+    for stack.folder in (folder / "bookshop", folder / "lost-bookshop"):
+        if stack.folder.exists():
+            stack.remove()
