@@ -38,7 +38,7 @@ FEATURES = [
     "haop.steps.file_sync",
     "haop.backup.files",
     "haop.steps.protect",
-    "haop.lost_machine",
+    "haop.restore.machine",
 ]
 # The features whose hooks also work on a server that haop only observes.
 OF_ANY_SERVER = (
@@ -47,7 +47,7 @@ OF_ANY_SERVER = (
     "haop.backup",
     "haop.monitoring",
     "haop.backup.files",
-    "haop.lost_machine",
+    "haop.restore.machine",
 )
 
 

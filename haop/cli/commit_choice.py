@@ -10,12 +10,12 @@ from haop.backup.changes.model import Change, Query, Transaction
 from haop.backup.changes.shortlist import shortlist
 from haop.backup.choice import Target
 from haop.backup.identifiers import format_table_name
-from haop.backup.tables import restore
-from haop.backup.tables.selection import TableSelection
 from haop.cli.dialogue import Terminal, prompt
 from haop.cli.output import changes as results
 from haop.core.cluster import Cluster
 from haop.errors import Refused
+from haop.restore.tables import restore
+from haop.restore.tables.selection import TableSelection
 from haop.system.clock import SYSTEM_CLOCK
 
 _EARLIER = "earlier"

@@ -1,6 +1,6 @@
 # --- Tables of a restored copy, for haop to load into the cluster.
 
-# The SQL is haop/backup/tables/sql: it moves the selected objects into schemas whose names begin with NEW, creates a
+# The SQL is haop/restore/tables/sql: it moves the selected objects into schemas whose names begin with NEW, creates a
 # role NEW that can only read, and writes two files. Prints a line with the manifest; a line with the sizes in bytes of the
 # pre-data and post-data sections; both texts; the rows of each table, which end with a line "\."; and likewise their counts.
 table() {  # DATABASE NEW WISH SQL FINGERPRINT...

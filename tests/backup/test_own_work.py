@@ -11,8 +11,8 @@ from haop.backup.changes.listing import find
 from haop.backup.changes.model import Kind, Query
 from tests import support
 from tests.backup.support import archived, repository, take_backup, write
-from tests.backup.undo.support import SKIP, Database, Prepared
 from tests.conftest import MAJORS, require
+from tests.restore.rows.support import SKIP, Database, Prepared
 from tests.support import Quiet
 from tests.tiers.versions import NEWEST
 

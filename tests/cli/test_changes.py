@@ -94,7 +94,7 @@ def archive(folder, monkeypatch):
         archive.restores.append((target.before, selection.database, selection.tables))
 
     monkeypatch.setattr("haop.backup.changes.listing.find", find)
-    monkeypatch.setattr("haop.backup.tables.restore.destination", lambda *_: None)
+    monkeypatch.setattr("haop.restore.tables.restore.destination", lambda *_: None)
     monkeypatch.setattr("haop.cli.commands.restore._restore_tables", restore)
     monkeypatch.setattr(type(SYSTEM_CLOCK), "now", lambda _: NOW)
     return archive

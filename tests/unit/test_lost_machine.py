@@ -11,9 +11,9 @@ from haop.application.compose_project import ComposeProject
 from haop.core.operations.other_machine import parse_spec
 from haop.core.project import applied
 from haop.errors import Refused
-from haop.lost_machine import application, compose_files, machine
-from haop.lost_machine.stored import StoredProject
 from haop.model.config.sizing import Machine
+from haop.restore.machine import application, compose_files, machine
+from haop.restore.machine.stored import StoredProject
 from tests import support
 
 CONFIG = """

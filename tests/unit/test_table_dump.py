@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from haop.backup.tables.manifest import TableDump
 from haop.errors import HaopError
+from haop.restore.tables.manifest import TableDump
 
 KEYS = (
     "objects",

@@ -26,8 +26,8 @@ from haop.errors import Refused
 
 if TYPE_CHECKING:
     from haop.backup.choice import Target
-    from haop.backup.tables.selection import TableSelection
     from haop.core.cluster import Cluster
+    from haop.restore.tables.selection import TableSelection
 
 TablesOption = Annotated[
     list[str] | None,
@@ -151,7 +151,7 @@ def restore(
         raise Refused("--path takes only a target, such as --latest", hint="leave out the other options")
     if source is not None:
         from haop.cli.commands.restore_from import from_store
-        from haop.lost_machine.plan import Options
+        from haop.restore.machine.plan import Options
 
         if partial:
             raise Refused("--from restores the whole project", hint="restore single tables afterwards, without --from")
@@ -185,8 +185,8 @@ def restore(
     if target and not partial:
         _restore_cluster(cluster, target, keep_sequences, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
         return
-    from haop.backup.tables.selection import parse_selection
     from haop.cli.commit_choice import choose
+    from haop.restore.tables.selection import parse_selection
 
     default, _ = cluster.project.spec.database_and_role(None, username)
     selection = parse_selection(table or [], schema or [], database, default, username)
@@ -306,8 +306,8 @@ def _restore_tables(
     cluster: "Cluster", target: "Target", selection: "TableSelection", *, accept_loss: bool, dry_run: bool
 ) -> None:
     from haop.backup.recovery import Recovery
-    from haop.backup.tables import restore as tables
     from haop.cli.output import restore as results
+    from haop.restore.tables import restore as tables
 
     tables.destination(cluster, selection)
     recovery = Recovery.plan_temporary(cluster, target, Terminal(), accept_loss=accept_loss)
@@ -332,9 +332,9 @@ def _undo(
     yes: bool,
 ) -> None:
     from haop.backup.identifiers import parse_table_name
-    from haop.backup.undo import restore as undo
-    from haop.backup.undo.scope import Request
     from haop.cli.output import undo as results
+    from haop.restore.rows import restore as undo
+    from haop.restore.rows.scope import Request
 
     names = [*map(parse_table_name, tables)]
     request = Request(commits=restore_options.parse_commits(commits), tables=names, database=database)

@@ -19,9 +19,9 @@ from haop.cli.output import show
 from haop.cli.output.cluster import started
 from haop.core.project import load_folder
 from haop.errors import Refused
-from haop.lost_machine import command, files, plan, stored, whole_application
-from haop.lost_machine.files import FileRestore
-from haop.lost_machine.whole_application import ApplicationStart
+from haop.restore.machine import command, files, plan, stored, whole_application
+from haop.restore.machine.files import FileRestore
+from haop.restore.machine.whole_application import ApplicationStart
 from haop.system.tolerance import tolerated
 
 _REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"

@@ -6,11 +6,6 @@ from functools import partial
 
 from haop.backup.identifiers import quoted
 from haop.backup.recovery import Recovery
-from haop.backup.tables.command import folder_option, psql_command
-from haop.backup.tables.manifest import Item
-from haop.backup.tables.originals import Original
-from haop.backup.tables.restore import RestoredTables
-from haop.backup.tables.selection import TableSelection
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.changes import table_options
 from haop.cli.output.cluster import started
@@ -19,6 +14,11 @@ from haop.core.cluster import Cluster
 from haop.core.operations.status import Assessment
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
+from haop.restore.tables.command import folder_option, psql_command
+from haop.restore.tables.manifest import Item
+from haop.restore.tables.originals import Original
+from haop.restore.tables.restore import RestoredTables
+from haop.restore.tables.selection import TableSelection
 
 _NAMES_SHOWN = 20
 _TABLES_LISTED = 3

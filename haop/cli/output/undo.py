@@ -6,17 +6,17 @@ from functools import partial
 
 from haop.backup.changes.model import Kind
 from haop.backup.identifiers import format_table_name
-from haop.backup.tables.command import psql_command
-from haop.backup.undo.changes import Action
-from haop.backup.undo.conflicts import keys_to_parents
-from haop.backup.undo.file import Undo
-from haop.backup.undo.restore import Plan, Prepared
-from haop.backup.undo.scope import Scope
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.console import warn
 from haop.core.project import Project
 from haop.errors import Refused
 from haop.model.text import one_line
+from haop.restore.rows.changes import Action
+from haop.restore.rows.conflicts import keys_to_parents
+from haop.restore.rows.file import Undo
+from haop.restore.rows.restore import Plan, Prepared
+from haop.restore.rows.scope import Scope
+from haop.restore.tables.command import psql_command
 
 _VERBS = {
     Action.RETURN: "bring back",

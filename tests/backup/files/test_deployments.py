@@ -13,7 +13,7 @@ import pytest
 from haop.system.waiting import wait_until
 from tests.backup.files.application import uploads, write
 from tests.backup.files.test_snapshots import configure, restored, snapshots
-from tests.lost_machine.machines import lost_stack, restore
+from tests.restore.machine.machines import lost_stack, restore
 from tests.steps.protect.stack import DATA, plain
 
 pytestmark = pytest.mark.timeout(1200)

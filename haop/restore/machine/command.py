@@ -1,0 +1,216 @@
+"""The steps of `haop restore --from` and `haop restore --production`."""
+
+import os
+import shlex
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from haop.application import compose_project
+from haop.application.compose_project import ComposeProject
+from haop.backup import folder as repository_folder
+from haop.backup.config import Offsite
+from haop.backup.from_backup import Request
+from haop.backup.records import STORED_FILE
+from haop.backup.recovery import Recovery
+from haop.backup.request import up_from_backup
+from haop.backup.service import OffsiteStore, started
+from haop.backup.store import recovery_file
+from haop.core.cluster import Cluster, command_lock
+from haop.core.operations import init, up
+from haop.core.operations.apply import save_edits
+from haop.core.operations.status import Assessment
+from haop.core.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
+from haop.core.project.audit import record
+from haop.core.state.record import DOT_HAOP
+from haop.core.state.records import replacement
+from haop.errors import HaopError, Refused
+from haop.restore.machine import new_cluster, plan
+from haop.restore.machine.plan import Options, Plan
+from haop.restore.machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
+from haop.restore.machine.stored import StoredProject
+from haop.steps.protect import swap
+from haop.steps.protect.records import ORIGIN
+from haop.steps.protect.runtime import ContainerRuntime
+from haop.system import state_file
+from haop.system.dialogue import Operator, on_interrupt
+from haop.system.programs import defer_signals
+from haop.system.tolerance import tolerated
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """A project whose database runs again."""
+
+    cluster: Cluster
+    assessment: Assessment
+    next_step: str
+    begun: StoreRestore
+
+
+def has_begun(root: Path) -> bool:
+    """Return whether an earlier call has written the project, and has not started its database."""
+    return STORE_RESTORE.exists(root / DOT_HAOP) and (root / ENV).exists()
+
+
+def has_restored_files(root: Path) -> bool:
+    """Return whether the restore that has begun includes the application's files."""
+    begun = STORE_RESTORE.read(root / DOT_HAOP)
+    return bool(begun and begun.snapshot)
+
+
+def variables_of_begun(start: Path) -> dict[str, str] | None:
+    """Return the store's address and secrets that an unfinished restore in or below `start` has written."""
+    roots = (path.parents[1] for each in ("", "*/") for path in start.glob(each + STORE_RESTORE.in_project))
+    return next((recovery_file.variables(load_folder(root)) for root in roots if has_begun(root)), None)
+
+
+def write_project(planned: Plan, *, is_production: bool) -> None:
+    """Write the planned files. `.env` comes last: without it, a repeated command plans anew."""
+    root, stored, application = planned.root, planned.stored, planned.application
+    files = {name: text.encode() for name, text in planned.files.items()}
+    env, config = files.pop(ENV), _rehearsal(not is_production).change(files.pop(CONFIG).decode())
+    begun = StoreRestore(
+        url=stored.access.url,
+        digest=applied.digest(stored.files),
+        is_new_cluster=not stored.files,
+        next_step=application.next_step if application else "",
+        snapshot=planned.snapshot,
+        doubts=tuple(planned.doubts),
+    )
+    with defer_signals():
+        init.create_backup_folder(init.Protection(str(planned.repository)))
+        state_file.make_folder(root, mode=0o755)
+        identity.forget_project_folder(root)
+        if (root / CONFIG).exists() and not REPLACED_CONFIG.exists(root / DOT_HAOP):
+            REPLACED_CONFIG.write(root / DOT_HAOP, (root / CONFIG).read_bytes())
+        STORE_RESTORE.write(root / DOT_HAOP, begun)
+        if planned.changes and stored.files:
+            STORED_FILE.named(CONFIG).write(root / DOT_HAOP, stored.files[CONFIG])
+        applied.restore_missing_files(root, files)
+        if application:
+            for path, text in application.found.stand_in.items():
+                state_file.replace(Path(path), text.encode(), mode=0o600)
+            application.write_record()
+        state_file.replace(root / CONFIG, config.encode(), mode=0o644)
+        state_file.replace(root / ENV, env, mode=0o600)
+
+
+def run(
+    root: Path,
+    stored: StoredProject,
+    request: Request,
+    options: Options,
+    operator: Operator,
+    *,
+    report: Callable[[Recovery], None],
+    start_application: Callable[[StoreRestore, Cluster], None] | None = None,
+) -> Restored:
+    """Restore the data of the written project in `root`, and start it. After a failure it can be called again.
+
+    `start_application` is called as soon as the database takes writes.
+    """
+    begun, cluster = STORE_RESTORE.read(root / DOT_HAOP), Cluster.of(load_folder(root))
+    assert begun
+    if begun.url != stored.access.url:
+        raise Refused(f"{root} is being restored from {begun.url}", hint="name that store, or use another folder")
+    with (
+        command_lock.held(cluster.project, cluster.engine, "restore", replacing=True),
+        on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"),
+    ):
+        migration.migrate_if_needed(cluster.project)
+        cluster = _with_options(cluster, stored, options)
+        recovery_file.update(cluster.project)  # else `haop up` would ask to keep the file just used
+        if isinstance(cluster.runtime, ContainerRuntime):
+            swap.resume(cluster.runtime)  # before its first rename, that cancels the earlier restore
+        if replacement.pending(cluster.project):
+            operator.caution("an earlier call has restored the data, to its own target; they are started")
+            assessment = up.up(cluster, operator, lambda _plan: True)
+            operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
+        else:
+            _create_protected_container(cluster, operator)
+            lineage = stored.lineage.name if stored.is_chosen else request.lineage
+            request = replace(request, lineage=lineage, is_for_store=True)
+            is_same = begun.digest == applied.digest(stored.files)
+            fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged if is_same else None
+            start = partial(start_application, begun) if start_application else None
+            cluster, assessment = up_from_backup(
+                cluster, request, operator, report, prune=False, fit=fit, start_application=start
+            )
+    if begun.is_new_cluster:
+        return Restored(cluster, assessment, _about_new_cluster(cluster), begun)
+    return Restored(cluster, assessment, begun.next_step, begun)
+
+
+def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:
+    """End the rehearsal: start the heartbeat, and let the offsite service prune. Safe to repeat."""
+    if cluster.project.spec.rehearsal and (later := _later_writes(cluster, operator)):
+        operator.warn(
+            f"this database lacks what another machine has written since the restore: {'; '.join(later)}",
+            f"to get those writes, {plan.END_REHEARSAL}; then: haop restore --from URL",
+        )
+        operator.confirm("Make it production without those writes?")
+    was_rehearsal, cluster = cluster.project.spec.rehearsal, cluster.edited(_rehearsal(False))  # noqa: FBT003 - the key's value
+    assessment = up.up(cluster, operator, operator.consent)
+    if was_rehearsal:
+        record(cluster.project, "restore --production", "this project replaces production")
+    return cluster, assessment
+
+
+def _later_writes(cluster: Cluster, operator: Operator) -> list[str]:
+    """Describe the store's lines, other than rehearsals, that were written after this project's first event."""
+    since = next((event.at for event in cluster.project.events()), None)
+    if since and Offsite.name in cluster.project.spec.sidecars:
+        with tolerated("haop cannot tell whether production has gone on since the restore"):
+            with operator.step("list the offsite store"), started(cluster, Offsite.name):
+                others = [each for each in OffsiteStore.of(cluster).lineages() if not each.rehearsal]
+            return [f"lineage {each}" for each in others if each.last_write and each.last_write > since]
+    return []
+
+
+def _rehearsal(value: bool) -> Edit:  # noqa: FBT001 - the key's value
+    return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=value or None))
+
+
+def _unchanged(cluster: Cluster, _recovery: Recovery) -> Cluster:
+    return cluster
+
+
+def _with_options(cluster: Cluster, stored: StoredProject, options: Options) -> Cluster:
+    """Return the cluster with the options of this call, which may differ from those of the first."""
+    project = cluster.project
+    edits = [*stored.access.edits, *plan.image_edits(project.spec, options.image)]
+    if options.is_production:
+        edits.append(_rehearsal(False))  # noqa: FBT003 - the key's value
+    if options.backup:
+        folder = repository_folder.check_new(project.root, options.backup, project.root, may_have_backups=True)
+        init.create_backup_folder(init.Protection(str(folder)))
+        edits.append(plan.repository_edit(folder, project.root))
+    return save_edits(cluster.edited(*edits))
+
+
+def _create_protected_container(cluster: Cluster, operator: Operator) -> None:
+    """Create the container without starting it: haop's own services need its image."""
+    runtime, origin = cluster.runtime, ORIGIN.read_if_intact(cluster.project)
+    if not (isinstance(runtime, ContainerRuntime) and origin):
+        return
+    if (found := runtime.server.inspect()) and found["State"]["Status"] != "created":
+        return
+    project = ComposeProject(**origin.project)
+    try:
+        with operator.step(f"create the container of {origin.service}"):
+            compose_project.create(project, origin.service)
+    except HaopError as error:
+        error.hint = (
+            f"check the image and the mounts of {origin.service} in {project.files[0]}; then repeat this command"
+        )
+        raise
+
+
+def _about_new_cluster(cluster: Cluster) -> str:
+    spec, folder = cluster.project.spec, shlex.quote(os.path.relpath(cluster.project.root))
+    return (
+        f"{spec.owner} has a new password. To keep the former one, set it as DATABASE_PASSWORD in {ENV}; add your "
+        f"former settings to {CONFIG}; then: haop -C {folder} up"
+    )

@@ -1,0 +1,173 @@
+"""Plans and restores the application's folder, volumes and files on the new machine."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from haop.application import compose_project, mount_limits
+from haop.application.compose_project import ComposeProject
+from haop.application.data_directory import DataDirectory
+from haop.application.declared import PROJECT, ComposeLocation
+from haop.application.mount_names import COMPOSE_FOLDER
+from haop.backup.choice import Target
+from haop.backup.config import archive_with_files
+from haop.backup.files import choice, jobs, restore
+from haop.backup.files.choice import Choice
+from haop.backup.files.jobs import FileRepository
+from haop.backup.files.manifest import Manifest
+from haop.backup.files.restore import Place
+from haop.backup.from_backup import Request
+from haop.backup.recovery import Recovery
+from haop.backup.service import as_of
+from haop.backup.store.client import StoreClient
+from haop.clients.docker import volumes
+from haop.clients.docker.containers import Containers
+from haop.core.operations import other_machine
+from haop.core.project import ENV, env_file
+from haop.core.project.names import ID_KEY
+from haop.errors import HaopError, Refused
+from haop.model.config.spec import ClusterSpec
+from haop.model.hint import Hint
+from haop.model.text import one_line, size
+from haop.restore.machine.stored import StoredProject
+from haop.system.clock import SYSTEM_CLOCK
+from haop.system.dialogue import Operator
+from haop.system.progress import Progress
+
+_USUAL_DELAY_SECONDS = 900  # of the WAL in the store
+_WAYS_OUT = "if objects were deleted or overwritten: --store-as-of TIME; to restore only the database: --no-files"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFiles:
+    """The snapshot that fits the restore's target."""
+
+    repository: FileRepository
+    chosen: Choice
+    manifest: Manifest
+    is_latest: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileRestore:
+    """A snapshot, and the places of its mounts on this machine."""
+
+    stored: StoredFiles
+    site: ComposeLocation
+    places: Sequence[Place]
+    declined: Mapping[str, str]  # paths that this machine does not let haop write, with the reason
+
+    def lines(self) -> Iterator[str]:
+        """Yield what the restore will do with files."""
+        return map(one_line, self._lines())
+
+    def _lines(self) -> Iterator[str]:
+        chosen, manifest = self.stored.chosen, self.stored.manifest
+        snapshot = f"{choice.moment(chosen.snapshot.began)}, {size(chosen.snapshot.bytes)}"
+        yield f"restore the application's files of {snapshot}; no file that exists is replaced"
+        for each in self.places:
+            if each.mount.name == COMPOSE_FOLDER:
+                yield f"the application's folder goes into {each.location}"
+            elif each.is_volume:
+                exists = volumes.exists(Containers("", None).client, each.location)
+                yield f"{each.mount.name} goes into the volume {each.location}{', which exists already' * exists}"
+            elif not mount_limits.is_in(each.location, self.site.folder):
+                yield f"outside the folder: {each.location}{', which exists already' * os.path.lexists(each.location)}"
+        yield from (f"not restored: {path} is {why} here" for path, why in self.declined.items())
+        if manifest.left_out:
+            yield f"not in the backup: {', '.join(manifest.left_out)}"
+        yield from chosen.remarks()
+        if manifest.images:
+            yield f"get these images as they were then: {', '.join(self.image_names(with_digests=False))}"
+
+    def image_names(self, *, with_digests: bool) -> list[str]:
+        """Return the names of the images that the application ran."""
+        used = self.stored.manifest.images.values()
+        return sorted({each.published[0] if with_digests and each.published else each.name for each in used})
+
+    def require_unused(self) -> None:
+        """Refuse if a running container writes to one of the places: that may be production."""
+        client = Containers("", None).client
+        for place in (each for each in self.places if each.mount.name != COMPOSE_FOLDER):
+            for container in volumes.writers(client, place.location):
+                hint = "stop it; or restore only the database: --no-files"
+                raise Refused(f"the container {container['Names'][0][1:]} uses {place.location}", hint=hint)
+
+    def require_no_database(self, spec: ClusterSpec) -> None:
+        """Refuse an adopted volume that has more than the files which the restore has put beside the data directory."""
+        data = _data_directory(self.stored.manifest, spec)
+        if data and not data.is_whole:
+            nested = ((data.volume, each.location) for each in self.places)
+            is_restored = any(mount_limits.is_in(a, b) or mount_limits.is_in(b, a) for a, b in nested)
+            # Only a container could look into a named volume; the recovery refuses one with a node's data.
+            if is_restored and not any(each[0] == "/" and os.path.lexists(each) for each in data.paths(data.volume)):
+                return
+        other_machine.require_empty_volume(spec)
+
+    def run(self, progress: Progress) -> Sequence[str]:
+        """Restore the files, and return the paths that were here and differ from the snapshot."""
+        stored = self.stored
+        try:
+            return restore.run(
+                stored.repository, stored.chosen, stored.manifest, self.places, progress, is_resumable=True
+            ).kept
+        except HaopError as error:
+            hint = f"to go on, repeat the command; {_WAYS_OUT}"
+            raise HaopError(f"the files were not restored: {error.message}", hint=hint) from error
+
+    def fit_to_database(self, recovery: Recovery, operator: Operator) -> None:
+        """Add the next snapshot's uploads for a target whose time only the recovery has shown, and warn of a gap."""
+        stored, chosen = self.stored, self.stored.chosen
+        commit = (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
+        position = choice.wal_position(chosen.snapshot)
+        is_ahead = position and position[1] > recovery.choice.end
+        if is_ahead and chosen.snapshot.began > commit + _USUAL_DELAY_SECONDS and recovery.choice.open_ended:
+            operator.caution(f"the files are newer than the database, whose last commit is of {choice.moment(commit)}")
+        if chosen.following and chosen.until is None:
+            if chosen.following.ended < commit:
+                hint = Hint(f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"', "restore")
+                operator.warn(f"the uploads after {choice.moment(chosen.following.began)} are not restored", hint)
+            chosen = replace(chosen, until=commit)
+            restore.run(stored.repository, chosen, stored.manifest, self.places, operator, only_additions=True)
+
+
+def find(stored: StoredProject, request: Request, operator: Operator) -> StoredFiles | None:
+    """Choose the snapshot; None if the project has not backed up its files. Refuses snapshots that cannot be read."""
+    spec, access, lineage = stored.spec, stored.access, stored.lineage
+    if spec and not archive_with_files(spec.sidecars):
+        return None
+    store = jobs.store_of(access.offsite, access.variables, request.store_time)
+    repository = FileRepository(cluster=spec.name if spec else "haop", cluster_id="restore", store=store)
+    try:
+        if not (spec or StoreClient(access).run(*as_of(request.store_time), "has_files").strip()):
+            return None
+        cluster_id = env_file.values(stored.text(ENV)).get(ID_KEY)
+        listing = restore.list_snapshots(repository, request.target.time, operator)
+        if snapshots := choice.of_cluster(listing.snapshots, cluster_id, lineage.restored_at):
+            end = lineage.last_write or SYSTEM_CLOCK.now()
+            chosen = choice.for_target(snapshots, request.target, lineage.repository, end)
+            manifest = restore.read_manifest(repository, listing, chosen.snapshot, operator)
+            return StoredFiles(repository, chosen, manifest, is_latest=request.target == Target())
+    except HaopError as error:
+        raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
+    raise Refused("the store has no snapshot of the application's files", hint=_WAYS_OUT)
+
+
+def plan(stored: StoredFiles, root: Path, spec: ClusterSpec) -> FileRestore:
+    """Return the plan for the folder around haop's folder `root`. Changes nothing."""
+    manifest, folder = stored.manifest, str(root.parent)
+    name = manifest.project_name.replace(PROJECT, compose_project.name_for_folder(folder) or manifest.project["name"])
+    site, project = ComposeLocation(folder, name), ComposeProject(name=name, folder=folder, files=())
+    limits = mount_limits.detect_limits(root, spec, project, data=_data_directory(manifest, spec), repositories=())
+    places = restore.places(manifest, site)
+    declined = {each.location: why for each in places if (why := limits.why_not(each.location))}
+    if why := declined.get(os.path.realpath(folder)):
+        raise Refused(f"the application's folder cannot be {folder}: that is {why}", hint="restore in a new folder")
+    allowed = [each for each in places if each.location not in declined]
+    return FileRestore(stored=stored, site=site, places=allowed, declined=declined)
+
+
+def _data_directory(manifest: Manifest, spec: ClusterSpec) -> DataDirectory | None:
+    volume = next(iter(spec.application.volumes.values()), None)
+    return DataDirectory(volume, manifest.data_path, has_node=True) if volume else None

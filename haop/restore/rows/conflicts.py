@@ -1,0 +1,282 @@
+"""The statements that find the conflicts of an undo, and put them into the table `skipped`. Pure.
+
+No condition joins two subqueries with OR: PostgreSQL could then not use a join, and the time would be quadratic.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from haop.restore.rows.changes import Action, Changes, all_of, any_of, value
+from haop.restore.rows.tables import ForeignKey, Index
+from haop.restore.tables.move_back_file import literal
+
+
+def of_own_rows(changes: Changes, restarted: Collection[int]) -> Iterator[str]:
+    """Yield the statements for the conflicts that a row has whatever happens to the others.
+
+    A value that is already as it was before the commits is no conflict. The `restarted` tables have lost rows
+    since, and may have issued their ids again.
+    """
+    table = changes.table
+    columns = "".join(
+        f" WHEN {changes.sets([each.name])} AND NOT {changes.is_as('a', [each])} AND NOT {changes.is_as('b', [each])}"
+        f" THEN {literal(f'{each.name} was changed since')}"
+        for each in table.writable
+        if each.name in changes.updated
+    )
+    for key in table.parents:  # half of the earlier reference and half of a later one could be a third parent
+        if len(names := _child_columns(key)) > 1 and changes.may_update(names):
+            moved = any_of(
+                f"NOT {changes.sets([name])} AND NOT {changes.is_as('b', [table.column(name)])}" for name in names
+            )
+            columns += f" WHEN {changes.sets(names)} AND {moved} THEN {literal(f'{key.name} was changed since')}"
+    if table.root in restarted:
+        columns = " WHEN true THEN 'the table has lost rows since, and another row may have its primary key'"
+    # If a parent has nothing but its key, nothing shows that the live row is the same one.
+    is_recognizable = not table.children or len(table.writable) > len(table.key)
+    is_back = changes.is_as("b") if is_recognizable else "false"
+    needs_row = "'update', 'replace'" if changes.is_doubtful else "'update'"
+    reason = f"""CASE
+        WHEN l.ctid IS NULL THEN CASE WHEN x.action IN ({needs_row}) THEN 'the row was deleted since' END
+        WHEN x.action = 'update' THEN CASE WHEN false THEN NULL{columns} END
+        WHEN x.action = 'return' THEN CASE WHEN NOT {is_back} THEN 'another row has its primary key' END
+        WHEN NOT {changes.is_as("a")} AND (x.action = 'remove' OR NOT {is_back}) THEN 'the row was edited since' END"""
+    found = f"SELECT x.n, {reason} AS reason FROM {changes.with_live('LEFT JOIN')}"
+    yield f"INSERT INTO {changes.schema}.skipped SELECT * FROM ({found}) AS found WHERE reason IS NOT NULL"
+
+    # A constraint may be newer than the rows, or span a column that was edited since.
+    rules = [(f"({expression}) IS FALSE", f"it would violate {name}") for name, expression in table.checks]
+    rules += [
+        (f"num_nulls({each.name}) = 1", f"{each.name} must not be NULL")
+        for each in table.columns
+        if each.is_required and each.name in changes.nulls
+    ]
+    if rules and changes.has(Action.RETURN, Action.UPDATE, Action.REPLACE):
+        reason = "".join(f" WHEN {test} THEN {literal(text)}" for test, text in rules)
+        yield (
+            f"INSERT INTO {changes.schema}.skipped SELECT {changes.row}, CASE{reason} END"
+            f" FROM ({changes.targets()}) AS t WHERE {any_of(test for test, _ in rules)}"
+        )
+
+
+def among_rows(
+    everything: Mapping[int, Changes], restarted: Collection[int], created: Collection[int]
+) -> Iterator[str]:
+    """Yield the statements for the conflicts that depend on other rows; they are repeated until none finds a row.
+
+    They also fill the table `rewritten`.
+    """
+    for changes in everything.values():
+        if statements := [*_rewrites(changes)]:
+            yield from statements
+            yield f"ANALYZE {changes.schema}.rewritten"
+    for changes in everything.values():
+        for key in keys_to_parents(changes):
+            yield from _missing_parents(changes, key, _members(key, everything), restarted, created)
+        for key in changes.table.children:
+            if changes.may_take_away(_parent_columns(key)) or changes.has(Action.REPLACE):
+                yield _staying_children(changes, key, everything.get(key.child_oid))
+            if key.has_action:
+                yield from _unwanted_actions(changes, key, everything)
+        for index in _other_indexes(changes):
+            if changes.may_set(index.columns):
+                yield from _taken_keys(changes, index)
+
+
+def rows_to_check(changes: Changes, oldest_xid: str) -> str:
+    """Return the query for the changes that rely on a live row which was written by that transaction or a later one.
+
+    Such a row was edited, or is a new one with the key of a deleted row; SQL cannot tell which. The query is empty if
+    the changes rely on no live row.
+    """
+    # The first limit leaves out the frozen rows from before a wraparound.
+    is_new = f"BETWEEN age(pg_snapshot_xmax(pg_current_snapshot())::xid) AND age({literal(oldest_xid)}::xid)"
+    queries = [
+        f"SELECT c.{changes.row} FROM ({changes.targets(changes.sets(_child_columns(key)))}) AS c"
+        f" WHERE EXISTS ({_live_parent(key)} AND age(p.xmin) {is_new})"
+        for key in keys_to_parents(changes)
+    ]
+    if changes.has(Action.UPDATE):
+        is_updated = f"x.action = 'update' AND {changes.active()}"
+        queries.append(f"SELECT x.n FROM {changes.with_live()} WHERE {is_updated} AND age(l.xmin) {is_new}")
+    return " UNION ".join(queries)
+
+
+def keys_to_parents(changes: Changes) -> list[ForeignKey]:
+    """Return the foreign keys through which the undo may make a row refer to another one."""
+    return [key for key in changes.table.parents if changes.may_set(_child_columns(key))]
+
+
+def neighbours(changes: Changes) -> Iterator[tuple[int, str]]:
+    """Yield OID and name of the tables that the statements read because of this table's foreign keys."""
+    for key in keys_to_parents(changes):
+        yield key.parent_oid, key.parent
+    for key in changes.table.children:
+        if changes.may_take_away(_parent_columns(key)) or changes.has(Action.REPLACE) or may_rewrite(changes):
+            yield key.child_oid, key.child
+
+
+def may_rewrite(changes: Changes) -> bool:
+    """Return whether a row of the table may have to be deleted and inserted, in place of an UPDATE."""
+    return any(_rewrites(changes))
+
+
+def _rewrites(changes: Changes) -> Iterator[str]:
+    """Yield the statements that find the rows whose UPDATE would fail.
+
+    PostgreSQL checks a unique index for each row, so no order of updates lets two rows swap their values.
+    """
+    insert = f"INSERT INTO {changes.schema}.rewritten SELECT x.n FROM {changes.with_live()}"
+    condition = f"x.action IN ('update', 'replace') AND {changes.active()}"
+    if fixed := [each for each in changes.table.columns if each.is_fixed and each.name in changes.updated]:
+        differs = any_of(f"{changes.sets([each.name])} AND NOT {changes.is_as('b', [each])}" for each in fixed)
+        yield f"{insert} WHERE {condition} AND {differs} ON CONFLICT DO NOTHING"
+    for index in _other_indexes(changes):
+        if index.is_immediate and changes.may_update(index.columns):
+            wanted = _keys_of_targets(changes, index, f"x.action <> 'return' AND {_moves(changes, index)}")
+            yield (
+                f"{insert} JOIN ({_live_keys(changes, index)}) AS held ON held.place = l.ctid WHERE {condition}"
+                f" AND EXISTS (SELECT FROM ({wanted}) AS t WHERE {_collide(index, 'held', 't')} AND t.n <> x.n)"
+                " ON CONFLICT DO NOTHING"
+            )
+
+
+def _taken_keys(changes: Changes, index: Index) -> Iterator[str]:
+    moves, reason = _moves(changes, index), f"another row has its key in {index.name}"
+    wanted = _keys_of_targets(changes, index, moves)
+    leaves = f"SELECT FROM {changes.with_live()} WHERE l.ctid = held.place AND {moves} AND {changes.active()}"
+    holder = f"SELECT FROM ({_live_keys(changes, index)}) AS held WHERE {_collide(index, 'held', 't')}"
+    yield _skip(changes, reason, "t.n", f"({wanted}) AS t WHERE EXISTS ({holder} AND NOT EXISTS ({leaves}))")
+    rival = f"SELECT FROM ({wanted}) AS other WHERE {_collide(index, 'other', 't')} AND other.n <> t.n"
+    yield _skip(changes, reason, "t.n", f"({wanted}) AS t WHERE EXISTS ({rival})")
+
+
+def _missing_parents(
+    changes: Changes, key: ForeignKey, parents: Sequence[Changes], restarted: Collection[int], created: Collection[int]
+) -> Iterator[str]:
+    """Yield the statements for the rows that would refer to no row, or to another one than before."""
+    number, columns = f"c.{changes.row}", _parent_columns(key)
+    is_set = all_of(f"num_nulls(c.{name}) = 0" for name in _child_columns(key))
+    referring = f"({changes.targets(changes.sets(_child_columns(key)))}) AS c WHERE {is_set}"
+    for parent in parents:
+        if parent.may_set(columns):
+            is_parent = all_of(
+                term.test(value(parent.table.column(term.left), "b"), f"c.{term.right}") for term in key.terms
+            )
+            skipped = (
+                f"SELECT FROM {parent.relation()} AS x JOIN {parent.schema}.skipped USING (n)"
+                f" WHERE {is_parent} AND {parent.sets(columns)}"
+            )
+            reason = f"it refers to a skipped row of {key.parent}"
+            yield _skip(changes, reason, number, f"{referring} AND EXISTS ({skipped})")
+    for parent in parents:
+        if parent.may_set(columns):
+            arriving = parent.targets(parent.sets(columns))
+            referring += f" AND NOT EXISTS (SELECT FROM ({arriving}) AS p WHERE {_refers(key, 'p', 'c')})"
+    if key.parent_root in restarted:
+        reason = f"{key.parent} has lost rows since, and may have issued their ids again"
+        yield _skip(changes, reason, number, referring)
+    if key.parent_root in created:
+        yield _skip(changes, f"{key.parent} was created since, so its ids may mean other rows", number, referring)
+    reason = f"the row of {key.parent} that it refers to is gone"
+    yield _skip(changes, reason, number, f"{referring} AND NOT EXISTS ({_live_parent(key)})")
+    for parent in parents:
+        if parent.may_take_away(columns):
+            leaving = f"SELECT FROM {parent.with_live()} WHERE {_refers(key, 'l', 'c')} AND {_loses(parent, key)}"
+            yield _skip(changes, reason, number, f"{referring} AND EXISTS ({leaving} AND {parent.active()})")
+
+
+def _staying_children(changes: Changes, key: ForeignKey, child: Changes | None) -> str:
+    """Return the statement for the rows that would go, or become another row, while a row still refers to them."""
+    staying = f"SELECT FROM ONLY {key.child} AS c WHERE {_refers(key, 'l', 'c')}"
+    if child:
+        undone = f"{child.matches('c', 'y')} AND {child.sets(_child_columns(key), 'y')} AND {child.active('y')}"
+        staying += f" AND NOT EXISTS (SELECT FROM {child.relation()} AS y WHERE {undone})"
+    goes = f"({_loses(changes, key)} OR x.action = 'replace' AND NOT {changes.is_as('b')})"
+    rows = f"{changes.with_live()} WHERE {goes} AND EXISTS ({staying})"
+    return _skip(changes, f"a row of {key.child} refers to it", "x.n", rows)
+
+
+def _unwanted_actions(changes: Changes, key: ForeignKey, everything: Mapping[int, Changes]) -> Iterator[str]:
+    """Yield the statements for the rows whose key exists again at the end, when the foreign key's action runs.
+
+    The action would delete or change the rows that rightly refer to that key.
+    """
+    reason, columns = f"its unique key changes hands, which would set off {key.name}", _parent_columns(key)
+    child, can_rewrite = everything.get(key.child_oid), may_rewrite(changes)
+    if can_rewrite:
+        live = f"SELECT FROM ONLY {key.child} AS c WHERE {_refers(key, 'l', 'c')}"
+        yield _skip(changes, reason, "x.n", f"{changes.with_live()} WHERE {changes.is_rewritten} AND EXISTS ({live})")
+    if not (child and child.may_set(_child_columns(key))):
+        return
+    arriving = child.targets(child.sets(_child_columns(key)))
+    rows = f"{changes.with_live()} WHERE EXISTS (SELECT FROM ({arriving}) AS c WHERE {_refers(key, 'l', 'c')})"
+    if can_rewrite:
+        yield _skip(changes, reason, "x.n", f"{rows} AND {changes.is_rewritten}")
+    if changes.may_take_away(columns) and {*columns} != {term.left for term in changes.table.key}:
+        yield _skip(changes, reason, "x.n", f"{rows} AND {_loses(changes, key)}")
+
+
+def _loses(changes: Changes, key: ForeignKey) -> str:
+    """Return the condition that the live row is removed, or gets other values in the columns that a key refers to."""
+    names = {*_parent_columns(key)}
+    fitting = (each for each in changes.table.indexes if {term.left for term in each.terms} == names)
+    index = min(fitting, key=lambda each: each.is_exclusion)
+    kept = all_of(term.test(f"l.{term.left}", value(changes.table.column(term.left), "b")) for term in index.terms)
+    return f"(x.action = 'remove' OR {changes.sets(_parent_columns(key))} AND {kept} IS NOT TRUE)"
+
+
+def _skip(changes: Changes, reason: str, number: str, rows: str) -> str:
+    insert = f"INSERT INTO {changes.schema}.skipped"
+    return f"{insert} SELECT {number}, {literal(reason)} FROM {rows} ON CONFLICT DO NOTHING"
+
+
+def _other_indexes(changes: Changes) -> list[Index]:
+    return [each for each in changes.table.indexes if each.is_exclusion or not each.is_primary]
+
+
+def _moves(changes: Changes, index: Index) -> str:
+    """Return the condition that the undo may change the row's entry in an index."""
+    is_computed = not index.columns or any(changes.table.column(name).generated for name in index.columns)
+    return "true" if is_computed else changes.sets(index.columns)
+
+
+def _keys_of_targets(changes: Changes, index: Index, condition: str) -> str:
+    return _keys(index, f"{changes.row} AS n", f"({changes.targets(condition)}) AS t")
+
+
+def _live_keys(changes: Changes, index: Index) -> str:
+    return _keys(index, "ctid AS place", f"ONLY {changes.table.sql_name}")
+
+
+def _keys(index: Index, identity: str, source: str) -> str:
+    terms = ", ".join(f"{term.left} AS e{place}" for place, term in enumerate(index.terms))
+    return f"SELECT {identity}, {terms} FROM {source} WHERE {index.predicate or 'true'}"
+
+
+def _collide(index: Index, left: str, right: str) -> str:
+    tests = []
+    for place, term in enumerate(index.terms):
+        one, other = f"{left}.e{place}", f"{right}.e{place}"
+        test = term.test(one, other)
+        tests.append(f"({test} OR num_nulls({one}, {other}) = 2)" if index.are_nulls_equal else test)
+    return all_of(tests)
+
+
+def _live_parent(key: ForeignKey) -> str:
+    return f"SELECT FROM {'' if key.is_partitioned else 'ONLY '}{key.parent} AS p WHERE {_refers(key, 'p', 'c')}"
+
+
+def _refers(key: ForeignKey, parent: str, child: str) -> str:
+    return all_of(term.test(f"{parent}.{term.left}", f"{child}.{term.right}") for term in key.terms)
+
+
+def _members(key: ForeignKey, everything: Mapping[int, Changes]) -> list[Changes]:
+    return [everything[oid] for oid in key.members if oid in everything]
+
+
+def _parent_columns(key: ForeignKey) -> list[str]:
+    return [term.left for term in key.terms]
+
+
+def _child_columns(key: ForeignKey) -> list[str]:
+    return [term.right for term in key.terms]

@@ -1,0 +1,140 @@
+"""Finds the tables in which a key may mean another row today than it did at the time of the commits.
+
+That needs the loss of a row, which the WAL shows. The key has probably been reused if a sequence was also set back.
+Otherwise nothing tells a new row with an old key from an edited row.
+"""
+
+import json
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import NamedTuple
+
+from haop.backup.changes import listing
+from haop.backup.changes.model import Kind, Query, TableName
+from haop.clients.postgres.connection import BoundedConnection, query
+from haop.core.cluster import Cluster
+from haop.restore.rows.scope import Scope
+from haop.restore.rows.tables import members_query
+from haop.system.progress import Progress
+
+_LOGGED_AHEAD = 32  # a recovered sequence is up to so many steps ahead; SEQ_LOG_VALS in PostgreSQL's sequence.c
+_MARGIN = timedelta(seconds=5)  # the times of commits are not strictly in the order of the WAL
+_LOSSES = {Kind.DELETED, Kind.TRUNCATED, Kind.DROPPED, Kind.DROPPED_CHUNKS}
+_NAMES = """
+    SELECT c.oid::bigint, nspname::text, relname::text FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = relnamespace
+    WHERE c.oid = ANY (%s::oid[])"""
+
+
+class Marks(NamedTuple):
+    """The state of a table that shows a later truncation, or a restart of its sequences."""
+
+    files: Sequence[int]
+    sequence_files: Sequence[int]
+    steps: Mapping[str, int | None]  # by sequence
+
+    def is_restarted_in(self, later: "Marks") -> bool:
+        """Return whether a sequence has got a new file, as by RESTART, or was set back."""
+        pairs = ((then, later.steps.get(sequence)) for sequence, then in self.steps.items())
+        is_behind = any(now < then - _LOGGED_AHEAD for then, now in pairs if then is not None and now is not None)
+        before, after = {*self.sequence_files}, {*later.sequence_files}
+        return is_behind or bool(before - after and after - before)  # a dropped partition only takes a file away
+
+    def is_rewritten_in(self, later: "Marks") -> bool:
+        """Return whether the table, or one of its partitions, has got a new file."""
+        return bool({*self.files} - {*later.files})
+
+
+class Position(NamedTuple):
+    """Where a live sequence stands. Unlike a recovered position, it is exact."""
+
+    sequence: int
+    increment: int
+    last: int  # the number before its next one
+    is_called: bool  # it has issued a number since it was set
+
+
+@dataclass(frozen=True, slots=True)
+class Reuse:
+    """The tables whose keys may mean other rows."""
+
+    restarted: Collection[int]  # they lost rows, and were truncated or have issued their ids again
+    created: Collection[int]  # they are younger than the first commit
+    doubtful: Sequence[TableName]  # the other tables that lost rows, and whose live rows the undo relies on
+
+
+def files_query(tables: Collection[int]) -> str:
+    """Return the query for the files of these tables and of their sequences."""
+    return query("restore/rows/files").format(tables=", ".join(map(str, tables)), sequences=_sequences_query())
+
+
+def steps_query(tables: Collection[int]) -> str:
+    """Return the query for the positions of these tables' sequences."""
+    return query("restore/rows/sequences").format(tables=", ".join(map(str, tables)), sequences=_sequences_query())
+
+
+def positions(link: BoundedConnection, tables: Collection[int], role: str) -> list[Position]:
+    """Return where the sequences of these tables stand, without those that the role may not read."""
+    statement, found = query("restore/rows/readable_sequences").format(sequences=_sequences_query()), []
+    for oid, name, increment in link.execute(statement.encode(), [[*tables], role]).fetchall():
+        ((value, is_called),) = link.execute(f"SELECT last_value, is_called FROM {name}".encode())
+        found.append(Position(oid, increment, value if is_called else value - increment, is_called))
+    return found
+
+
+def _sequences_query() -> str:
+    """Return the query for each table's sequences. A partition's own sequence also counts for the whole table."""
+    return f"""SELECT DISTINCT whole AS relation, sequence FROM (\n{query("restore/rows/table_sequences")}) AS by_column,
+        unnest(ARRAY[relation, pg_partition_root(relation)::oid]) AS whole"""
+
+
+def parse_marks(files: str | bytes, steps: str | bytes) -> dict[int, Marks]:
+    """Return the marks by table, from the results of `files_query` and `steps_query`."""
+    by_table = json.loads(steps)
+    return {int(oid): Marks(own, others, by_table.get(oid, {})) for oid, (own, others) in json.loads(files).items()}
+
+
+def find(
+    cluster: Cluster,
+    link: BoundedConnection,
+    scope: Scope,
+    *,
+    then: Mapping[int, Marks],
+    now: Mapping[int, Marks],
+    matched: Collection[int],
+    progress: Progress,
+) -> Reuse:
+    """Examine the tables of an undo, and their parents. In the `matched` tables it knows live rows by key alone."""
+    existing = then.keys() & now.keys()
+    reset = {oid for oid in existing if then[oid].is_restarted_in(now[oid])}
+    rewritten = {oid for oid in existing if then[oid].is_rewritten_in(now[oid])}
+    restarted = reset & rewritten
+    unsure = (reset | rewritten | existing.intersection(matched)) - restarted
+    names = {oid: (schema, name) for oid, schema, name in link.execute(_NAMES, [[*unsure]])}
+    lost = set()
+    for oid, is_emptied in _losses(cluster, link, scope, names, progress) if names else ():
+        lost.add(oid)
+        if is_emptied or oid in reset:
+            restarted.add(oid)
+    return Reuse(restarted, now.keys() - existing, sorted(names[oid] for oid in lost - restarted))
+
+
+def _losses(
+    cluster: Cluster, link: BoundedConnection, scope: Scope, names: Mapping[int, TableName], progress: Progress
+) -> Iterable[tuple[int, bool]]:
+    """Return the tables that may have lost rows which the undo does not bring back, and whether they lost all."""
+    roots = {oid: root for oid, root, _ in link.execute(members_query(names).encode())} | {oid: oid for oid in names}
+    wanted = Query(since=scope.began - _MARGIN, database=scope.database, tables=[*names.values()])
+    losses = set[tuple[int, bool]]()
+    with listing.find(cluster, wanted, progress) as found:
+        if not all(each.is_before_archive for each in found.unread):
+            losses |= {(oid, False) for oid in names}
+        for change in found.changes:
+            if change.kind not in _LOSSES or change.undone or change.commit.lsn < scope.commits.first.lsn:
+                continue
+            if change.oid not in roots:
+                if change.table:  # a partition that is gone
+                    losses |= {(oid, False) for oid in names}
+            elif (root := roots[change.oid]) not in scope.tables or change.commit.lsn > scope.commits.last.lsn:
+                losses.add((root, change.kind is Kind.TRUNCATED and change.oid == root))
+    return losses

@@ -1,0 +1,140 @@
+"""The statements that carry out an undo once its conflicts are known, and that keep what it replaces. Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from haop.restore.rows import conflicts
+from haop.restore.rows.changes import ROWS_PER_TABLE, Action, Changes, any_of, value
+
+
+def count_conflicts(changes: Changes) -> str:
+    """Return the query for the number of a table's conflicts."""
+    first = changes.number * ROWS_PER_TABLE
+    return f"SELECT count(*) FROM {changes.schema}.skipped WHERE n BETWEEN {first} AND {first + ROWS_PER_TABLE - 1}"
+
+
+def keep_conflicts(changes: Changes) -> str:
+    """Return the statement that stores the skipped rows as they were before the commits; an inserted one as after."""
+    table = changes.table
+    columns = ", ".join(
+        f"CASE x.action WHEN 'remove' THEN x.a{each.number} ELSE x.b{each.number} END AS {each.name}"
+        for each in table.stored
+    )
+    return (
+        f"CREATE TABLE {changes.relation('conflicts')} AS SELECT x.action AS {table.free_name('haop_undo')},"
+        f" reason AS {table.free_name('haop_conflict')}, {columns}"
+        f" FROM {changes.relation()} AS x JOIN {changes.schema}.skipped USING (n) ORDER BY n"
+    )
+
+
+def keep_replaced(changes: Changes) -> str | None:
+    """Return the statement that stores the live rows which the undo removes or overwrites; None if there are none."""
+    if not changes.has(Action.UPDATE, Action.REMOVE, Action.REPLACE):
+        return None
+    table = changes.table
+    columns = ", ".join(f"l.{each.name}" for each in table.stored)
+    return (
+        f"CREATE TABLE {changes.relation('replaced')} AS SELECT x.action AS {table.free_name('haop_undo')}, {columns}"
+        f" FROM {changes.with_live()} WHERE (x.action = 'remove' OR {_differs(changes)}) AND {changes.active()}"
+    )
+
+
+def keep_to_check(changes: Changes, numbers: str) -> str:
+    """Return the statement that stores the rows of the query `numbers` as they were before the commits."""
+    columns = ", ".join(f"x.b{each.number} AS {each.name}" for each in changes.table.stored)
+    return (
+        f"CREATE TABLE {changes.relation('to_check')} AS SELECT {columns}"
+        f" FROM {changes.relation()} AS x WHERE x.n IN ({numbers}) ORDER BY x.n"
+    )
+
+
+def write(everything: Sequence[Changes]) -> str:
+    """Return the one statement that changes all tables. Its array has three numbers for each table, as `_counts`.
+
+    Foreign keys are checked at the end of a statement, so neither cycles nor the order of the tables matter, and an
+    action finds no row any more. Unique indexes are checked at once: so a table's rows go first, and return last.
+    """
+    parts, counts = [], []
+    for changes in everything:
+        earlier = "true"
+        for verb, statement in (("delete", _delete), ("update", _update), ("insert", _insert)):
+            name = f"{verb}_{changes.number}"
+            parts.append(f"{name} AS ({statement(changes, earlier) or 'SELECT NULL::text AS action WHERE false'})")
+            earlier += f" AND (SELECT count(*) FROM {name}) >= 0"
+        counts += _counts(changes)
+    return "WITH {}\nSELECT ARRAY[{}]".format(",\n".join(parts), ", ".join(counts))
+
+
+def advance_sequences(changes: Changes) -> Iterator[str]:
+    """Yield the statements that set the table's sequences past its ids, also past those of skipped rows."""
+    for each in changes.table.sequences:
+        last, further, beyond = ("max", "greatest", ">") if each.ascends else ("min", "least", "<")
+        sources = (
+            (each.column, f"ONLY {changes.table.sql_name}"),
+            (f"b{changes.table.column(each.column).number}", changes.relation()),
+        )
+        ids = ", ".join(
+            f"(SELECT {last}({name}) FROM {source} WHERE {name} BETWEEN {each.least} AND {each.most})"
+            for name, source in sources
+        )
+        yield (
+            f"SELECT setval(s.tableoid, id) FROM (SELECT {further}({ids})::bigint AS id OFFSET 0) AS used,"
+            f" {each.sequence} AS s WHERE id {beyond} last_value OR id = last_value AND NOT is_called"
+        )
+
+
+def _counts(changes: Changes) -> list[str]:
+    """Return the numbers of the rows that have returned, were changed back, and were removed."""
+    deleted, updated, inserted = (
+        f"(SELECT count(*) FROM {verb}_{changes.number})" for verb in ("delete", "update", "insert")
+    )
+    rewritten = f"(SELECT count(*) FROM delete_{changes.number} WHERE action <> 'remove')"
+    return [f"{inserted} - {rewritten}", f"{updated} + {rewritten}", f"{deleted} - {rewritten}"]
+
+
+def _delete(changes: Changes, _: str) -> str | None:
+    if not (changes.has(Action.REMOVE) or conflicts.may_rewrite(changes)):
+        return None
+    return (
+        f"DELETE FROM ONLY {changes.table.sql_name} AS l USING {changes.relation()} AS x"
+        f" LEFT JOIN {changes.schema}.rewritten AS r USING (n) WHERE {changes.matches()}"
+        f" AND (x.action = 'remove' OR r.n IS NOT NULL) AND {changes.active()} RETURNING x.action"
+    )
+
+
+def _update(changes: Changes, earlier: str) -> str | None:
+    columns = [each for each in changes.table.writable if each.name in changes.updated and not each.is_fixed]
+    if not columns:
+        return None
+    values = ", ".join(
+        f"{each.name} = CASE WHEN {changes.sets([each.name])} THEN {value(each, 'b')} ELSE l.{each.name} END"
+        for each in columns
+    )
+    return (
+        f"UPDATE ONLY {changes.table.sql_name} AS l SET {values} FROM {changes.relation()} AS x"
+        f" WHERE {changes.matches()} AND {_differs(changes)} AND {changes.active()}"
+        f" AND NOT EXISTS (SELECT FROM {changes.schema}.rewritten AS r WHERE r.n = x.n) AND {earlier} RETURNING 1"
+    )
+
+
+def _insert(changes: Changes, earlier: str) -> str | None:
+    conditions = ["l.ctid IS NULL"] if changes.has(Action.RETURN, Action.REPLACE) else []
+    if conflicts.may_rewrite(changes):
+        conditions.append(changes.is_rewritten)
+    if not conditions:
+        return None
+    columns = ", ".join(each.name for each in changes.table.writable)
+    rows = " UNION ALL ".join(f"SELECT {columns} FROM ({changes.targets(each)}) AS t" for each in conditions)
+    return (
+        f"INSERT INTO {changes.table.sql_name} ({columns}) OVERRIDING SYSTEM VALUE"
+        f" SELECT * FROM ({rows}) AS returning_rows WHERE {earlier} RETURNING 1"
+    )
+
+
+def _differs(changes: Changes) -> str:
+    """Return the condition that the undo has a value to write into the live row."""
+    differs = any_of(
+        f"{changes.sets([each.name])} AND NOT {changes.is_as('b', [each])}"
+        for each in changes.table.writable
+        if each.name in changes.updated
+    )
+    return f"x.action IN ('update', 'replace') AND {differs}"

@@ -1,0 +1,25 @@
+"""Compares restored tables with the live tables of their former names, which decides the operator's next step."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from haop.clients.postgres.connection import BoundedConnection, query
+from haop.restore.tables.manifest import Item
+
+
+class Original(NamedTuple):
+    """The live table that has the former name of a restored one."""
+
+    copy: Item
+    is_same: bool  # False: it was created since the target
+    has_key: bool  # a primary key
+    lost_columns: Sequence[str]  # the copy has them; here they are gone, or have another type
+    has_more_columns: bool
+
+
+def find(link: BoundedConnection, objects: Iterable[Item]) -> Iterator[Original]:
+    """Yield the live table for each requested table whose name is taken."""
+    for each in objects:
+        if each.kind == "TABLE" and each.whole and each.asked:
+            values = {"oid": each.key % 2**32, "home": each.home, "schema": each.schema, "name": each.name}
+            yield from (Original(each, *row) for row in link.execute(query("restore/tables/originals"), values))

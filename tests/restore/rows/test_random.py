@@ -1,0 +1,202 @@
+"""Random mistakes and later writes: the undo gives the rows and the conflicts of the model."""
+
+import random
+from collections import Counter
+
+from haop.backup.changes import listing
+from haop.backup.changes.model import Kind
+from haop.backup.commit import Commit
+from tests.conftest import SEED
+from tests.restore.rows import model
+from tests.restore.rows.model import Reference, Rules
+from tests.restore.rows.support import SKIP
+from tests.support import Quiet
+
+HISTORIES = 24  # each in a schema of its own, so that two recoveries serve them all
+TABLES = """
+    CREATE TABLE teams (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name text NOT NULL, lead int);
+    CREATE TABLE members (
+        id serial PRIMARY KEY, team int NOT NULL REFERENCES teams ON DELETE CASCADE,
+        mentor int REFERENCES members ON DELETE SET NULL ON UPDATE CASCADE, email text UNIQUE,
+        profile json, spot point, score numeric, doubled numeric GENERATED ALWAYS AS (score * 2) STORED
+    );
+    ALTER TABLE teams ADD FOREIGN KEY (lead) REFERENCES members
+        ON DELETE SET NULL ON UPDATE CASCADE DEFERRABLE INITIALLY DEFERRED;
+    CREATE TABLE shifts (
+        member int REFERENCES members ON DELETE CASCADE ON UPDATE CASCADE, day int, hours int, PRIMARY KEY (member, day)
+    ) PARTITION BY RANGE (day);
+    CREATE TABLE early PARTITION OF shifts FOR VALUES FROM (0) TO (2);
+    CREATE TABLE late PARTITION OF shifts DEFAULT;
+    CREATE TABLE notes (
+        id serial PRIMARY KEY, member int, day int, body text,
+        FOREIGN KEY (member, day) REFERENCES shifts ON DELETE CASCADE ON UPDATE CASCADE
+    )"""
+KEYS = {"teams": ("id",), "members": ("id",), "shifts": ("member", "day"), "notes": ("id",)}
+COLUMNS = {
+    "teams": ("name", "lead"),
+    "members": ("team", "mentor", "email", "profile", "spot", "score"),
+    "shifts": ("hours",),
+    "notes": ("member", "day", "body"),
+}
+RULES = Rules(
+    [
+        Reference("teams", ("lead",), "members"),
+        Reference("members", ("team",), "teams"),
+        Reference("members", ("mentor",), "members"),
+        Reference("shifts", ("member",), "members"),
+        Reference("notes", ("member", "day"), "shifts"),
+    ],
+    [("members", "email")],
+)
+
+
+class Writer:
+    """Draws statements. They choose rows by a seeded hash, and one that violates a constraint does nothing."""
+
+    def __init__(self, seed):
+        self.random = random.Random(seed)
+        self.serial = 100
+
+    def fresh(self):
+        self.serial += 1
+        return self.serial
+
+    def pick(self, table, columns="id"):
+        return f"(SELECT {columns} FROM {table} ORDER BY md5(concat({self.fresh()}, {columns})) LIMIT 1)"
+
+    def some(self, key="id"):
+        return f"abs(hashtext(concat({self.random.random()}, {key}))) % {self.random.choice((2, 3, 6))} = 0"
+
+    def insert(self, table, *, email=None, day=None):
+        number = self.fresh()
+        profile = self.random.choice(("NULL", f"'{{\"n\":  {number}}}'"))
+        return {
+            "teams": f"INSERT INTO teams (name, lead) VALUES ('t{number}', {self.pick('members')})",
+            "members": "INSERT INTO members (team, mentor, email, profile, spot, score) VALUES "
+            f"({self.pick('teams')}, {self.pick('members')}, 'e{email or number}', {profile}, point({number}, 1), 1.0)",
+            "shifts": f"INSERT INTO shifts VALUES ({self.pick('members')}, {number if day is None else day}, {number})",
+            "notes": f"INSERT INTO notes (member, day, body) SELECT *, 'n{number}' FROM "
+            f"{self.pick('shifts', 'member, day')} AS shift",
+        }[table]
+
+    def fill(self):
+        yield from (self.insert("teams") for _ in range(4))
+        yield from (self.insert("members", email=number) for number in range(1, 13))
+        yield "UPDATE teams SET lead = id * 2"
+        yield from (self.insert("shifts", day=self.random.randrange(4)) for _ in range(20))
+        yield from (self.insert("notes") for _ in range(12))
+
+    def any(self, *, is_later):
+        draw, number = self.random, self.fresh()
+        choices = [
+            f"DELETE FROM teams WHERE id = {self.pick('teams')}",
+            f"DELETE FROM members WHERE id = {self.pick('members')}",
+            f"DELETE FROM shifts WHERE {self.some('member, day')}",
+            f"UPDATE teams SET name = 'u{number}' WHERE {self.some()}",
+            f"UPDATE members SET team = {self.pick('teams')}, score = NULL WHERE {self.some()}",
+            f"UPDATE members SET mentor = {self.pick('members')} WHERE {self.some()}",
+            f"UPDATE members SET profile = '[{number}]', spot = point({number}, 2) WHERE {self.some()}",
+            f"UPDATE members SET score = {draw.choice(('1.00', 'score + 1'))} WHERE {self.some()}",
+            f"UPDATE members SET email = concat('f{number}-', id) WHERE {self.some()}",
+            f"UPDATE members SET id = {number} WHERE id = {self.pick('members')}",
+            f"UPDATE shifts SET hours = {number} WHERE {self.some('member, day')}",
+            f"UPDATE shifts SET day = {number} WHERE (member, day) = {self.pick('shifts', 'member, day')}",
+            f"UPDATE notes SET body = NULL WHERE {self.some()}",
+            *map(self.insert, KEYS),
+        ]
+        if is_later:  # these take keys that the mistake may have freed
+            choices += [self.insert("members", email=draw.randint(1, 12)) for _ in range(3)]
+            choices += [self.insert("shifts", day=draw.randrange(4)) for _ in range(3)]
+        return draw.choice(choices)
+
+    def mistake(self, *, truncates):
+        if truncates:
+            yield "TRUNCATE teams, members, shifts, notes RESTART IDENTITY"
+            yield from map(self.insert, self.random.sample([*KEYS][:2] * 3, self.random.randrange(7)))
+        else:
+            yield from (self.any(is_later=False) for _ in range(self.random.randint(2, 8)))
+
+
+def script(statements_by_schema):
+    return "; ".join(
+        f"SET search_path = {schema}; DO $$ BEGIN "
+        + " ".join(f"BEGIN {each}; EXCEPTION WHEN integrity_constraint_violation THEN END;" for each in statements)
+        + " END $$"
+        for schema, statements in statements_by_schema.items()
+    )
+
+
+def state(database, schema):
+    found = {}
+    for table, key in KEYS.items():
+        names = [*dict.fromkeys((*key, *COLUMNS[table]))]
+        rows = database.sql(f"SELECT {', '.join(f'{name}::text' for name in names)} FROM {schema}.{table}")
+        found[table] = {row[: len(key)]: dict(zip(names, row, strict=True)) for row in rows}
+    return found
+
+
+def conflicts(database, restored):
+    """The conflicts of all histories, as pairs of table and key."""
+    tables = database.sql(
+        f"SELECT tablename FROM pg_tables WHERE schemaname = '{restored}' AND tablename ~ '_conflicts$'"
+    )
+    found = Counter()
+    for (name,) in tables:
+        table = name.split("_")[0].replace("early", "shifts").replace("late", "shifts")
+        keys = database.sql(f"SELECT {', '.join(f'{each}::text' for each in KEYS[table])} FROM {restored}.{name}")
+        found.update((table, key) for key in keys)
+    return found
+
+
+def with_every_kind_of_write(database, commit):
+    """The tables in which a commit has deleted, inserted and updated rows, as pairs of schema and name."""
+    with listing.between(database.cluster, Commit.parse(commit), Commit.parse(commit), Quiet()) as found:
+        (changes,) = (each.changes for each in found)
+    kinds = Kind.DELETED, Kind.INSERTED, Kind.UPDATED
+    return set.intersection(*({each.table for each in changes if each.kind is kind} for kind in kinds))
+
+
+def test_undo_equals_the_model(shop):
+    writers = {f"h{number}": Writer(f"{SEED} {number}") for number in range(HISTORIES)}
+    truncating = [*writers][::4]
+
+    def states():
+        return {schema: state(shop, schema) for schema in writers}
+
+    shop.write("; ".join(f"CREATE SCHEMA {schema}; SET search_path = {schema}; {TABLES}" for schema in writers))
+    shop.write(script({schema: writer.fill() for schema, writer in writers.items()}))
+    before = states()
+    commit = shop.commit(script({name: each.mistake(truncates=name in truncating) for name, each in writers.items()}))
+    after = states()
+    for _ in range(2):
+        shop.write(script({name: [each.any(is_later=True) for _ in range(4)] for name, each in writers.items()}))
+    prepared = shop.prepare(commit)
+    shop.write(script({name: [each.any(is_later=True) for _ in range(2)] for name, each in writers.items()}))
+    live = states()
+    mixed = with_every_kind_of_write(shop, commit)
+    expected = {
+        name: model.undo(
+            RULES,
+            before[name],
+            after[name],
+            live[name],
+            truncated=KEYS if name in truncating else (),
+            doubtful={table for schema, table in mixed if schema == name},
+        )
+        for name in writers
+    }
+    skipped = Counter(place for _, places in expected.values() for place in places)
+    assert len(skipped) > 10
+
+    assert "there are conflicts, so nothing was undone" in prepared.run(code=1)
+    assert states() == live
+    assert conflicts(shop, prepared.schema) == skipped
+
+    assert f"conflicts skipped: {skipped.total()}" in prepared.run(*SKIP)
+    for name, (rows, _) in expected.items():
+        assert state(shop, name) == rows, name
+        assert shop.sql(f"SELECT id FROM {name}.members WHERE doubled IS DISTINCT FROM score * 2") == []
+    assert conflicts(shop, prepared.schema) == skipped
+    for name in truncating:
+        ((number,),) = shop.sql(f"INSERT INTO {name}.teams (name) VALUES ('next') RETURNING id")
+        assert number > max(int(key) for (key,) in before[name]["teams"])
