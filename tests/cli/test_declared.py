@@ -8,8 +8,8 @@ import pytest
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions
 from haop.core.project import env_file, load
+from haop.diagnostics.report import configuration
 from haop.model.config.spec import ClusterSpec
-from haop.report import configuration
 from haop.steps.move import configuration as moved
 from tests import support
 from tests.conftest import Haop

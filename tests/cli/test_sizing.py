@@ -13,10 +13,10 @@ from haop.core.operations import sizing
 from haop.core.operations.init import InitOptions, initialise, specification
 from haop.core.project import Project, load
 from haop.core.runtimes.hosts import ssh
+from haop.diagnostics.report import configuration
 from haop.errors import Refused
 from haop.model.config.sections import ComposeSpec
 from haop.model.config.sizing import Machine, settings_for_machine
-from haop.report import configuration
 from haop.system.programs import run
 
 pytestmark = pytest.mark.quick

@@ -9,11 +9,11 @@ import pytest
 import typer
 from rich.console import Console, Group, RenderableType
 
-from haop.check.results import Check, CheckReport, Outcome
 from haop.cli.app import app
 from haop.cli.output import check, console, doctor, drill
 from haop.cli.output import status as tables
 from haop.core.operations.status import Assessment
+from haop.diagnostics.check.results import Check, CheckReport, Outcome
 from haop.drills.scenarios import drills
 from haop.drills.series import Series
 from haop.model.config.spec import ClusterSpec, NodeSpec

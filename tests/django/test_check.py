@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from haop.check import application
 from haop.cli.app import app
 from haop.core.cluster import Cluster
+from haop.diagnostics.check import application
 from tests import support
 from tests.django.serving import await_status, served
 

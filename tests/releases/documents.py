@@ -21,7 +21,6 @@ from haop.backup.changes.model import Columns, Listing, Query, Unread
 from haop.backup.files.records import Status
 from haop.backup.repository import Lineage, parse
 from haop.backup.store.setup import StoreResult
-from haop.check.results import CheckReport, Reading, TableName, Unreadable
 from haop.cli.app import app
 from haop.cli.output import (
     Result,
@@ -46,8 +45,11 @@ from haop.core.operations.init import Protection
 from haop.core.project import Event
 from haop.core.state.records.operations import Intent
 from haop.core.state.records.pairing import Contact, Report, Stage
-from haop.doctor.examination import Examination
-from haop.doctor.gather_hosts import Rules
+from haop.diagnostics.check.results import CheckReport, Reading, TableName, Unreadable
+from haop.diagnostics.doctor.examination import Examination
+from haop.diagnostics.doctor.gather_hosts import Rules
+from haop.diagnostics.report import archive
+from haop.diagnostics.report.parts import Part
 from haop.drills import measure
 from haop.drills.history import AlertRun, History
 from haop.drills.ledger.records import Restoration
@@ -58,8 +60,6 @@ from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
 from haop.model.service import ServiceState, State
-from haop.report import archive
-from haop.report.parts import Part
 from haop.steps.follow.application.readiness import Problem, Readiness
 from haop.steps.follow.drill import FollowerDrillResult
 from haop.steps.move.plan import MovePlan

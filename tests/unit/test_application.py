@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from haop.check.application import judge
-from haop.check.results import Outcome
+from haop.diagnostics.check.application import judge
+from haop.diagnostics.check.results import Outcome
 from haop.drills.ledger import Ledger, Page, WriteTarget
 from haop.drills.report import Application, measure_pages
 from haop.model.config.drills import is_valid_url

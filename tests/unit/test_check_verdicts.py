@@ -2,8 +2,8 @@
 
 import pytest
 
-from haop.check import repair
-from haop.check.results import (
+from haop.diagnostics.check import repair
+from haop.diagnostics.check.results import (
     Answer,
     Check,
     CheckReport,

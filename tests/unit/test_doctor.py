@@ -17,13 +17,13 @@ from haop.cli.output import doctor, show
 from haop.clients.postgres.connection import error_summary
 from haop.core.operations.status import Assessment
 from haop.core.project import Project, Secrets
-from haop.doctor import fixes
-from haop.doctor.check import CheckOutcome, Diagnosis
-from haop.doctor.checks.cluster import CLUSTER
-from haop.doctor.checks.hazards import HAZARDS
-from haop.doctor.checks.unreplicated import UNREPLICATED
-from haop.doctor.examination import REGISTRY, judge
-from haop.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
+from haop.diagnostics.doctor import fixes
+from haop.diagnostics.doctor.check import CheckOutcome, Diagnosis
+from haop.diagnostics.doctor.checks.cluster import CLUSTER
+from haop.diagnostics.doctor.checks.hazards import HAZARDS
+from haop.diagnostics.doctor.checks.unreplicated import UNREPLICATED
+from haop.diagnostics.doctor.examination import REGISTRY, judge
+from haop.diagnostics.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
 from haop.model import catalogue
 from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec

@@ -10,7 +10,7 @@ from haop.core.project import rendering
 from haop.core.runtimes.compose.preflight import obstacle
 from haop.core.runtimes.hosts.ssh import is_direct
 from haop.core.runtimes.hosts.stack import require_not_older
-from haop.doctor import gather_hosts
+from haop.diagnostics.doctor import gather_hosts
 from haop.errors import Refused
 from haop.model import admission
 from haop.model.admission import Entry

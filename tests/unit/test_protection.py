@@ -11,10 +11,10 @@ from haop.application.mount_limits import MountLimits
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Health
 from haop.cli.output import doctor
-from haop.doctor.examination import judge
-from haop.doctor.facts import ProtectionFacts
-from haop.doctor.gather_files import unsynced_names
-from haop.doctor.protection import answers
+from haop.diagnostics.doctor.examination import judge
+from haop.diagnostics.doctor.facts import ProtectionFacts
+from haop.diagnostics.doctor.gather_files import unsynced_names
+from haop.diagnostics.doctor.protection import answers
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
 from haop.steps.file_sync.records import SyncedMount, SyncedMounts

@@ -1,8 +1,8 @@
 """The cost of a table comparison in haop itself; no server runs."""
 
-from haop.check.compare import TableComparison
-from haop.check.results import NotRead, TableName
 from haop.clients.postgres.connection import Login
+from haop.diagnostics.check.compare import TableComparison
+from haop.diagnostics.check.results import NotRead, TableName
 from haop.model.service import Endpoint
 
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import IO
 
-from haop.check import queries
 from haop.core.cluster import Cluster
 from haop.core.runtimes.base import PASSFILE_LINES
+from haop.diagnostics.check import queries
 from haop.errors import Refused
 from haop.model import authentication, settings
 from haop.model.status import no_primary_error

@@ -72,9 +72,9 @@ def check(
       haop check --url http://127.0.0.1:8000/api/health/
       haop check --contents --json | jq '.checks[] | select(.outcome != "ok")'
     """
-    from haop.check.run import check as operation
     from haop.cli.output.check import failure, result
     from haop.core.operations.status import observe
+    from haop.diagnostics.check.run import check as operation
 
     cluster = open_cluster(ctx)
     try:
@@ -129,7 +129,7 @@ def doctor(
     from haop.cli.output.doctor import fix_line, result
     from haop.core.cluster import command_lock
     from haop.core.project import migration, unfinished
-    from haop.doctor.examination import apply_fixes, examine
+    from haop.diagnostics.doctor.examination import apply_fixes, examine
 
     project = load_project(ctx, reads=Reads.FOLDER if fix else Reads.FOLDER_IF_VALID)
     unfinished.require_allowed(project, "doctor")

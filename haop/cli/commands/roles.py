@@ -192,8 +192,8 @@ def rebuild(
       haop rebuild db2 --yes
       haop rebuild db2 --from-backup   if a copy of the primary would cost too much
     """
-    from haop.check import damage
     from haop.cli.output import roles as results
+    from haop.diagnostics.check import damage
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}")
     if cluster.project.spec.follows:

@@ -62,7 +62,7 @@ def report(
     """
     from haop.cli.output import report as results
     from haop.core import project
-    from haop.report import archive
+    from haop.diagnostics.report import archive
 
     root, now = project.find(folder(ctx)), datetime.now(UTC)
     path = (output or Path(f"haop-report-{now:%Y%m%dT%H%M%S}.tar.gz")).absolute()

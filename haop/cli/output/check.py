@@ -7,12 +7,12 @@ from typing import Any
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from haop.check.results import CheckReport, Contents, Outcome, Reading
 from haop.cli.json_output import error_keys
 from haop.cli.output import Result
 from haop.cli.output.fitted_table import Column, FittedTable
 from haop.cli.output.status import findings_document
 from haop.core.operations.status import Assessment
+from haop.diagnostics.check.results import CheckReport, Contents, Outcome, Reading
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.text import one_line, seconds

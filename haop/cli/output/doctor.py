@@ -10,9 +10,9 @@ from rich.text import Text
 
 from haop.cli.output import Result, styled, verbatim
 from haop.cli.output.status import STYLES, findings_document
-from haop.doctor import protection
-from haop.doctor.check import CheckOutcome, Diagnosis
-from haop.doctor.examination import Examination, FixResult
+from haop.diagnostics.doctor import protection
+from haop.diagnostics.doctor.check import CheckOutcome, Diagnosis
+from haop.diagnostics.doctor.examination import Examination, FixResult
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.health import Health
 from haop.model.text import one_line

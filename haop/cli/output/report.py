@@ -12,9 +12,9 @@ from haop.core import project
 from haop.core.cluster import Cluster
 from haop.core.operations.status import observe
 from haop.core.project import unfinished
-from haop.doctor.examination import examine
+from haop.diagnostics.doctor.examination import examine
+from haop.diagnostics.report import parts
 from haop.model.text import escape_controls
-from haop.report import parts
 from haop.system.progress import Progress
 
 

@@ -4,8 +4,8 @@ import re
 from pathlib import Path
 
 from haop.core.project import load
-from haop.doctor.check import CheckOutcome
-from haop.doctor.examination import examine
+from haop.diagnostics.doctor.check import CheckOutcome
+from haop.diagnostics.doctor.examination import examine
 from tests import support
 from tests.core.compose import stacks
 

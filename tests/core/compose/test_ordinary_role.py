@@ -2,7 +2,7 @@
 
 import pytest
 
-from haop.doctor.checks.trust import ORDINARY_ROLE
+from haop.diagnostics.doctor.checks.trust import ORDINARY_ROLE
 from tests.core.compose.application import Stack
 
 OBJECTS = """

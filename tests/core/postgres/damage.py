@@ -2,8 +2,8 @@
 
 import shlex
 
-from haop.check.run import check
 from haop.core.operations.up import up
+from haop.diagnostics.check.run import check
 from tests import support
 from tests.support import Quiet
 

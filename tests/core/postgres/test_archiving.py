@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from haop.check import run
 from haop.core.cluster import Cluster
 from haop.core.operations import status, switchover
+from haop.diagnostics.check import run
 from haop.model import health
 from haop.system.waiting import wait_until
 from tests import support

@@ -16,14 +16,14 @@ from typing import Any
 import pytest
 from psycopg import sql
 
-from haop.check import compare
-from haop.check.results import Outcome
-from haop.check.run import check
 from haop.clients.postgres.binaries import installation
 from haop.clients.postgres.connection import connected, query
 from haop.core.cluster import Cluster
 from haop.core.operations.up import up
 from haop.core.project import load
+from haop.diagnostics.check import compare
+from haop.diagnostics.check.results import Outcome
+from haop.diagnostics.check.run import check
 from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require
@@ -223,7 +223,7 @@ def test_small_tables_are_read_without_parallel_workers(shop: Cluster) -> None:
     make = "; ".join(f"CREATE TABLE many.t{number} AS SELECT {number} AS a" for number in range(100))
     support.sql(shop, primary, f"CREATE SCHEMA many; {make}", database="shop")
     with connected(shop.runtime.endpoint(primary), replace(shop.accounts.admin, database="shop")) as link:
-        link.execute(query("check/pinned"))
+        link.execute(query("diagnostics/check/pinned"))
         statement = compare.checksum_sql(compare.list_tables(link), contents=False)
         plan = [line for (line,) in link.execute(sql.SQL("EXPLAIN ") + statement)]
     assert sum("Seq Scan" in line for line in plan) == 100

@@ -19,7 +19,7 @@ from haop.core.cluster import Cluster
 from haop.core.operations import rejoin
 from haop.core.operations.up import up
 from haop.core.project import load
-from haop.doctor.examination import Examination, examine
+from haop.diagnostics.doctor.examination import Examination, examine
 from haop.errors import HaopError
 from haop.model.finding import Severity
 from haop.model.health import Health

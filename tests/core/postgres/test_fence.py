@@ -7,13 +7,13 @@ from pathlib import PurePosixPath
 
 import pytest
 
-from haop.check.run import check
 from haop.core.cluster import Cluster
 from haop.core.engines.streaming import promotions
 from haop.core.engines.streaming.recovery import reinstate
 from haop.core.operations import failover, rejoin, status
 from haop.core.operations.up import up
 from haop.core.runtimes.local import processes
+from haop.diagnostics.check.run import check
 from haop.errors import HaopError, NoPrimary
 from haop.model.health import Health
 from haop.system.waiting import wait_until

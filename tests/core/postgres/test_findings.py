@@ -12,7 +12,7 @@ from haop.core.operations import failover, rejoin, render, restart, status
 from haop.core.operations.up import up
 from haop.core.project import certificates, intent, load
 from haop.core.state.records.operations import Intent
-from haop.doctor import examination
+from haop.diagnostics.doctor import examination
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.system.waiting import wait_until

@@ -17,7 +17,7 @@ from haop.core.operations import status
 from haop.core.operations.down import down
 from haop.core.operations.up import up
 from haop.core.runtimes.local.runtime import LocalRuntime
-from haop.doctor.examination import examine
+from haop.diagnostics.doctor.examination import examine
 from haop.model.finding import Gap, Severity
 from haop.model.health import Health
 from haop.model.service import State

@@ -8,7 +8,7 @@ import pytest
 
 from haop.core.cluster import limits, trends
 from haop.core.operations import status
-from haop.doctor.examination import examine
+from haop.diagnostics.doctor.examination import examine
 from haop.model.finding import Severity
 from haop.model.health import Health
 from haop.system.waiting import wait_until

@@ -13,8 +13,8 @@ from typer.testing import CliRunner, Result
 from haop.cli.app import app
 from haop.clients.postgres.binaries import installation
 from haop.core.cluster import Cluster
-from haop.doctor.checks.unreplicated import UNREPLICATED
-from haop.doctor.examination import examine
+from haop.diagnostics.doctor.checks.unreplicated import UNREPLICATED
+from haop.diagnostics.doctor.examination import examine
 from haop.model.finding import Finding
 from haop.system.waiting import wait_until
 from tests import support

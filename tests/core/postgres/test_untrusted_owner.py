@@ -10,11 +10,11 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from haop.check import compare
-from haop.check.results import Outcome, TableName
-from haop.check.run import check
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.cluster import Cluster
+from haop.diagnostics.check import compare
+from haop.diagnostics.check.results import Outcome, TableName
+from haop.diagnostics.check.run import check
 from haop.drills import queries
 from tests import support
 from tests.conftest import Haop
