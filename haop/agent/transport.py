@@ -1,4 +1,4 @@
-"""HTTPS with mutual TLS, to etcd's JSON gateway and Patroni's API: for the agent, and for haop itself (`haop.clients.etcd`).
+"""HTTPS with mutual TLS, to etcd's JSON gateway and Patroni's API: for the agent, and for `haop.clients.etcd`.
 
 It needs only the standard library, and uses no proxy: Docker passes proxy variables to containers.
 """

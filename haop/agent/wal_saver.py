@@ -1,7 +1,7 @@
 """Keeps the WAL that a rewind or a clone is about to discard, and reports its acknowledged commits as lost.
 
-The WAL goes where the node script of one machine puts it, and `haop.core.engines.discarded_wal` collects it from there. The
-loss goes to etcd, where `haop.core.project.losses` reads it for every operator and for the notifier.
+The WAL goes where the node script of one machine puts it, and `haop.core.engines.discarded_wal` collects it from there.
+The loss goes to etcd, where `haop.core.project.losses` reads it for every operator and for the notifier.
 """
 
 import json

@@ -384,7 +384,7 @@ def _if_open(session: BoundedConnection) -> BoundedConnection | None:
 
 @cache
 def query(name: str) -> LiteralString:
-    """Return the text of `haop/clients/postgres/sql/NAME.sql`; of "FEATURE/NAME", that of `haop/FEATURE/sql/NAME.sql`."""
+    """Return the text of this package's `sql/NAME.sql`; of "FEATURE/NAME", that of `haop/FEATURE/sql/NAME.sql`."""
     folder, _, file = name.rpartition("/")
     # The file ships with the package, so its text is as trusted as a literal in this module.
     return ((PACKAGE / folder if folder else Path(__file__).parent) / "sql" / f"{file}.sql").read_text(encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Finds the declarations of all stored state: those of `core/`, and those in the `records.py` of each feature."""
+"""Finds the declarations of all stored state: those of `records/`, and those in the `records.py` of each feature."""
 
 import pkgutil
 import re
@@ -7,14 +7,14 @@ from functools import cache
 from importlib import import_module
 
 from haop import features
-from haop.core.state import records as core
+from haop.core.state import records
 from haop.core.state.record import Deleted, Entry, Kind, Where
 
 
 @cache
 def entries() -> tuple[Entry, ...]:
     """Return the declarations of all files, folders, locks and sockets that haop stores, sorted by path."""
-    modules = [import_module(each.name) for each in pkgutil.iter_modules(core.__path__, f"{core.__name__}.")]
+    modules = [import_module(each.name) for each in pkgutil.iter_modules(records.__path__, f"{records.__name__}.")]
     values = (value for module in (*modules, *features.feature_modules("records")) for value in vars(module).values())
     return tuple(sorted({value for value in values if isinstance(value, Entry)}, key=lambda entry: entry.name))
 

@@ -84,7 +84,8 @@ def positions(link: BoundedConnection, tables: Collection[int], role: str) -> li
 
 def _sequences_query() -> str:
     """Return the query for each table's sequences. A partition's own sequence also counts for the whole table."""
-    return f"""SELECT DISTINCT whole AS relation, sequence FROM (\n{query("restore/rows/table_sequences")}) AS by_column,
+    sequences = query("restore/rows/table_sequences")
+    return f"""SELECT DISTINCT whole AS relation, sequence FROM (\n{sequences}) AS by_column,
         unnest(ARRAY[relation, pg_partition_root(relation)::oid]) AS whole"""
 
 

@@ -1,4 +1,4 @@
-"""What only the second machine's code stores; `haop.core.state.records.pairing` has the records that the core decides on."""
+"""What only the second machine's code stores; `haop.core.state.records.pairing` has the core's records."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

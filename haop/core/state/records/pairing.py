@@ -3,8 +3,8 @@
 The role is a record, and not a key of `haop.toml`: a machine loses it without a command. The functions take the folder
 of the project's records, because the service `link` has nothing else.
 
-Each machine records its `Stage` and a term, and `haop/steps/follow/link.py` reports them to the other one. `haop promote`
-records the higher term before anything takes writes.
+Each machine records its `Stage` and a term, and `haop/steps/follow/link.py` reports them to the other one.
+`haop promote` records the higher term before anything takes writes.
 
     follower -> promoting -> source -+-> yielded (for a planned hand-over) --+-> follower
                                      +-> demoted (by a higher term) ---------+
