@@ -14,7 +14,7 @@ from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredPr
 from haop.application.mount_limits import MountLimits, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 
 SERVICE = "com.docker.compose.service"
@@ -33,7 +33,7 @@ class DataMount:
     is_private: bool = False  # a folder above it keeps other users out
 
 
-def containers_of(docker: Containers, site: ComposeLocation) -> list[dict[str, Any]]:
+def containers_of(docker: Docker, site: ComposeLocation) -> list[dict[str, Any]]:
     """Return the containers of the Compose project as Docker lists them, without those of `docker compose run`."""
     labels = [f"com.docker.compose.project={site.project}", "com.docker.compose.oneoff=False"]
     with translate_errors(f"list the containers of {site.project}"):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from haop.clients.docker import engine
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.images import name_of
 from haop.model.application_report import Image
 
@@ -25,7 +25,7 @@ class ServiceImage:
     theirs: Image | None
 
 
-def first_local_image(docker: Containers, *references: str) -> Image | None:
+def first_local_image(docker: Docker, *references: str) -> Image | None:
     """Return the first of these images that this machine has."""
     for name in filter(docker.has_image, references):
         with engine.translate_errors("examine the image"):
@@ -37,7 +37,7 @@ def first_local_image(docker: Containers, *references: str) -> Image | None:
     return None
 
 
-def requested_name(docker: Containers, listed: Mapping[str, Any]) -> str:
+def requested_name(docker: Docker, listed: Mapping[str, Any]) -> str:
     """Return the name by which a listed container has asked for its image, also after that name has moved."""
     if not listed["Image"].startswith("sha256:"):
         return str(listed["Image"])
@@ -45,7 +45,7 @@ def requested_name(docker: Containers, listed: Mapping[str, Any]) -> str:
         return name_of(docker.client.inspect_container(listed["Id"])["Config"])
 
 
-def has_same_image(docker: Containers, name: str, image: Image) -> bool:
+def has_same_image(docker: Docker, name: str, image: Image) -> bool:
     """Return whether this machine has the other machine's image under the given name."""
     found = first_local_image(docker, name)
     return found is not None and found.fingerprint == image.fingerprint

@@ -14,7 +14,8 @@ from haop.application import declared
 from haop.application.compose_project import ComposeProject
 from haop.application.data_directory import DataDirectory
 from haop.application.omissions import Omission
-from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.containers import IDENTITY
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.core.project.location import adopted_projects
 from haop.core.state import directory
@@ -169,7 +170,7 @@ def _path_variants(locations: Iterable[str | Path]) -> set[str]:
 
 
 def _docker_root_and_volumes() -> tuple[str, list[dict[str, Any]]]:
-    client = Containers("", None).client
+    client = Docker().client
     with translate_errors("list the volumes"):
         return client.info()["DockerRootDir"], client.volumes()["Volumes"] or []
 

@@ -116,7 +116,7 @@ def test_only_the_projects_own_files_come_from_a_store():
 
 
 def test_stand_in_of_a_plain_container_is_another_compose_project_than_haops(monkeypatch, tmp_path):
-    monkeypatch.setattr(application, "Containers", MagicMock())
+    monkeypatch.setattr(application, "Docker", MagicMock())
     config = """
 cluster = {name = "pg-ha", postgres = 17, runtime = "container"}
 database = {name = "shop", owner = "shop"}

@@ -23,7 +23,8 @@ from haop.backup.files import mount_table
 from haop.backup.files.layout import Layout
 from haop.backup.files.records import Selection
 from haop.clients.docker import listing
-from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import CONFIG
 from haop.steps.file_sync.survey import service_users
@@ -58,7 +59,7 @@ class Observed:
     volumes: Mapping[str, Listed]  # those that the containers mount, by name
 
 
-def observe(docker: Containers, containers: Sequence[Listed], database: str) -> Observed:
+def observe(docker: Docker, containers: Sequence[Listed], database: str) -> Observed:
     """Inspect these containers, of which the newest comes first. An adopted service has only haop's mounts."""
     own = [{**each} for each in containers if ADOPTED_SERVICE_OF not in each["Labels"]]
     with translate_errors("inspect the application's containers"):

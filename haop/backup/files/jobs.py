@@ -26,6 +26,7 @@ from haop.backup.files.protocol import (
 from haop.backup.files.survey import Survey
 from haop.clients.docker import compose, file_jobs, file_workers
 from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.file_jobs import RunningWorker
 from haop.clients.docker.volumes import INTERNAL
 from haop.core.state.record import converted
@@ -58,7 +59,7 @@ class FileRepository:
 
     def is_busy(self) -> bool:
         """Return whether a job that writes is running."""
-        docker = Containers("", None)
+        docker = Docker()
         with closing(docker.client):
             return file_workers.running_version(docker, container_name(self.cluster)) is not None
 
@@ -222,6 +223,6 @@ def store_of(offsite: Offsite, variables: Mapping[str, str], as_of: datetime | N
 def provide_image(progress: Progress) -> None:
     """Build the guard's image, which has restic, if this machine lacks it."""
     image = guard.image()
-    if not Containers("", None).has_image(image["image"]):
+    if not Docker().has_image(image["image"]):
         with progress.step("build the image with restic") as report:
             compose.build(image["image"], guard.image_folder(), image["arguments"], report)

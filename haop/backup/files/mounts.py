@@ -20,7 +20,7 @@ from haop.application.override_record import override_of
 from haop.backup.files import deployed, selection
 from haop.backup.files.layout import Layout
 from haop.backup.files.records import Selection
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import Project
 from haop.core.state.records.configuration import PROTECTED_CONTAINER
@@ -61,7 +61,7 @@ class Application:
 
     def as_deployed(self, known: Layout | None) -> Self:
         """Return the application with the folder and the Compose files of its latest deployment."""
-        containers = data_mounts.containers_of(Containers("", None), ComposeLocation.of(self.project))
+        containers = data_mounts.containers_of(Docker(), ComposeLocation.of(self.project))
         found = deployed.latest_deployment(
             containers, known if known and known.project.name == self.project.name else None
         )
@@ -99,7 +99,7 @@ def select(application: Application, repository: str, exclude: Sequence[str], ea
     """Return the mounts to back up. `earlier` adds what a stopped service or a former cluster no longer shows."""
     before = Layout.of(earlier) if earlier else None
     application = application.as_deployed(before)
-    stack, site, docker = application.declarations(), ComposeLocation.of(application.project), Containers("", None)
+    stack, site, docker = application.declarations(), ComposeLocation.of(application.project), Docker()
     containers = data_mounts.containers_of(docker, site)
     others = [each for each in containers if each["Labels"].get(SERVICE) != application.database]
     data = _data_directory(application, stack, before)
@@ -129,7 +129,7 @@ def select(application: Application, repository: str, exclude: Sequence[str], ea
     return replace(chosen, machine=platform.node(), known=tuple(sorted(known)))
 
 
-def operator_ids(docker: Containers) -> tuple[int, int]:
+def operator_ids(docker: Docker) -> tuple[int, int]:
     """Return the operator's user and group as a container sees them."""
     with translate_errors("ask Docker for its settings"):
         is_rootless = "name=rootless" in (docker.client.info().get("SecurityOptions") or ())
@@ -166,7 +166,7 @@ def new_mounts_hint(names: Sequence[str], where: str = "run: ") -> Hint:
 
 
 def _future_anonymous_volumes(
-    docker: Containers, stack: DeclaredProject, site: ComposeLocation, containers: Sequence[Mapping[str, Any]]
+    docker: Docker, stack: DeclaredProject, site: ComposeLocation, containers: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
     """Yield the volumes that the images declare for the services without a container, as after a restore."""
     for service in sorted(stack.services.keys() - {each["Labels"].get(SERVICE) for each in containers}):

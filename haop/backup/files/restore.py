@@ -17,7 +17,7 @@ from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.mounts import operator_ids
 from haop.backup.files.protocol import Listing, ListSnapshots, Placement, ReadManifest, Restore, RestoredFiles, Snapshot
 from haop.clients.docker import file_workers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.guard import config as guard
 from haop.system.progress import Progress
 
@@ -96,7 +96,7 @@ def run(
     for place in targets:
         _create(place)
     folders = mount_points(targets)
-    user, group = operator_ids(Containers("", None))
+    user, group = operator_ids(Docker())
     job = Restore(
         manifest=manifest,
         placements=tuple(
@@ -131,7 +131,7 @@ def run(
 
 def _create(place: Place) -> None:
     """Create a volume, or the folders above a path; Docker would give those to root, and open them to all users."""
-    docker, parent = Containers("", None), Path(place.location).parent
+    docker, parent = Docker(), Path(place.location).parent
     if place.is_volume:
         file_workers.ensure_volume(docker, place.location, place.labels)
         return

@@ -17,7 +17,7 @@ from haop.backup.files.status import StatusStore, save_selection, saved_selectio
 from haop.backup.files.task import INCOMPLETE, Task, latest_selection, with_problem
 from haop.backup.layout import FILE_SNAPSHOTS
 from haop.clients.docker import file_workers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.core.project import CONFIG, Edit, Project, toml_text
 from haop.core.runtimes.hosts import ssh
@@ -66,7 +66,7 @@ def hand_over(old: Project, new: Project) -> None:
 
 def stop(project: Project) -> None:
     """Remove the timer's container, and that of a running job."""
-    docker = Containers("", None)
+    docker = Docker()
     for name in (timer.container_name, jobs.container_name):
         file_workers.stop(docker, name(project.spec.name))
 
@@ -75,7 +75,7 @@ def turn_off(project: Project) -> None:
     """Stop backing up the files. The snapshots stay."""
     stop(project)
     SELECTION.remove(project)
-    file_workers.remove_volume(Containers("", None), jobs.cache_volume(project.spec.name))
+    file_workers.remove_volume(Docker(), jobs.cache_volume(project.spec.name))
 
 
 def _with_selection(status: Status, selection: Selection) -> Status:

@@ -24,7 +24,7 @@ from haop.backup.files.task import latest_selection, repository_of
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Repository
 from haop.clients.docker import file_workers, volumes
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
@@ -162,7 +162,7 @@ def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
 
 
 def _exists(place: Place) -> bool:
-    docker = Containers("", None)
+    docker = Docker()
     if place.is_volume:
         return volumes.exists(docker.client, place.location)
     return file_workers.has_folder(docker, guard.image()["image"], place.location)

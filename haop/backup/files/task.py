@@ -36,7 +36,8 @@ from haop.backup.files.records import SELECTION, Selection, Status
 from haop.backup.files.status import StatusStore
 from haop.backup.files.survey import Survey, Surveyed
 from haop.clients.docker import file_workers, volumes
-from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.core.project.names import ID_KEY
 from haop.errors import HaopError
@@ -93,7 +94,7 @@ class Task:
 
     def containers(self) -> Listed:
         """List the application's containers, the oldest first, without an adopted service."""
-        docker, project = Containers("", None), self.selection.manifest.project
+        docker, project = Docker(), self.selection.manifest.project
         with closing(docker.client):
             found = data_mounts.containers_of(docker, ComposeLocation(project["folder"], project["name"]))
         return [each for each in reversed(found) if ADOPTED_SERVICE_OF not in each["Labels"]]
@@ -198,7 +199,7 @@ class Task:
         """Return the containers' present mounts; or else the latest ones, with a problem after a deployment."""
         if not latest.layout:
             return latest, []
-        docker = Containers("", None)
+        docker = Docker()
         try:
             with closing(docker.client):
                 observed = deployed.observe(docker, [*reversed(containers)], latest.manifest.database)
@@ -213,7 +214,7 @@ class Task:
             return latest, [f"the containers' present mounts were not examined: {error.message}"] * is_outdated
 
     def _manifest(self, selection: Selection, containers: Listed, before: Status) -> Manifest:
-        docker, manifest = Containers("", None), selection.manifest
+        docker, manifest = Docker(), selection.manifest
         with closing(docker.client):
             missing = [each for each in outermost(manifest.mounts) if not _exists(docker, each)]
             used = {**before.images, **dict(_images(docker, containers))}  # the application may be down
@@ -274,13 +275,13 @@ def _paths(selection: Selection) -> tuple[list[str], tuple[str, ...]]:
     return [each.location for each in selection.manifest.mounts], selection.private
 
 
-def _exists(docker: Containers, mount: Mount) -> bool:
+def _exists(docker: Docker, mount: Mount) -> bool:
     if mount.location.startswith("/"):
         return file_workers.has_folder(docker, guard.image()["image"], mount.location)
     return volumes.exists(docker.client, mount.location)
 
 
-def _images(docker: Containers, containers: Listed) -> Iterator[tuple[str, Image]]:
+def _images(docker: Docker, containers: Listed) -> Iterator[tuple[str, Image]]:
     for each in containers:
         name = images.requested_name(docker, each)
         # With the containerd store, a build or a pull of the same name drops an image that is in use.

@@ -1,1 +1,1 @@
-"""Docker and Docker Compose; only this package talks to them. Begin with `containers.py`."""
+"""Docker and Docker Compose; only this package talks to them. Begin with `daemon.py` and `containers.py`."""

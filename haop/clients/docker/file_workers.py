@@ -13,6 +13,7 @@ from docker.types import LogConfig, Mount
 
 from haop.clients.docker import helpers, temporary
 from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.clients.docker.volumes import INTERNAL
 from haop.errors import HaopError
@@ -85,7 +86,7 @@ def new_container(containers: Containers, worker: Worker, *, removes_itself: boo
     )
 
 
-def put(containers: Containers, name: str, folder: str, files: Mapping[str, bytes]) -> None:
+def put(docker: Docker, name: str, folder: str, files: Mapping[str, bytes]) -> None:
     """Write files into one of its volumes."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
@@ -94,58 +95,58 @@ def put(containers: Containers, name: str, folder: str, files: Mapping[str, byte
             member.size, member.mode = len(content), 0o600
             archive.addfile(member, io.BytesIO(content))
     with translate_errors(f"write the files of {name}"):
-        containers.client.put_archive(name, folder, buffer.getvalue())
+        docker.client.put_archive(name, folder, buffer.getvalue())
 
 
-def start(containers: Containers, name: str) -> None:
+def start(docker: Docker, name: str) -> None:
     with translate_errors(f"start {name}"):
-        containers.client.start(name)
+        docker.client.start(name)
 
 
-def running_version(containers: Containers, name: str) -> str | None:
+def running_version(docker: Docker, name: str) -> str | None:
     """Return the version label of a worker's container; None if it does not run."""
     with translate_errors(f"inspect {name}"), suppress(NotFound):
-        found = containers.client.inspect_container(name)
+        found = docker.client.inspect_container(name)
         if found["State"]["Running"]:
             return str(found["Config"]["Labels"][_VERSION])
     return None
 
 
-def stop(containers: Containers, name: str) -> None:
+def stop(docker: Docker, name: str) -> None:
     """Give a worker's container a moment to clean up, and remove it."""
     with translate_errors(f"stop {name}"), suppress(NotFound):
-        containers.client.stop(name, timeout=_STOP_SECONDS)
-        temporary.remove(containers.client, name)
+        docker.client.stop(name, timeout=_STOP_SECONDS)
+        temporary.remove(docker.client, name)
 
 
 def remove_all(containers: Containers) -> None:
     helpers.remove_labelled(containers, f"{_WORKER}={containers.identity}")
 
 
-def ensure_volume(containers: Containers, name: str, labels: Mapping[str, str]) -> None:
-    if not volume_folder(containers, name):
+def ensure_volume(docker: Docker, name: str, labels: Mapping[str, str]) -> None:
+    if not volume_folder(docker, name):
         with translate_errors(f"create the volume {name}"):
-            containers.client.create_volume(name, labels=dict(labels))
+            docker.client.create_volume(name, labels=dict(labels))
 
 
-def remove_volume(containers: Containers, name: str) -> None:
+def remove_volume(docker: Docker, name: str) -> None:
     with translate_errors(f"remove the volume {name}"), suppress(NotFound):
-        containers.client.remove_volume(name)
+        docker.client.remove_volume(name)
 
 
-def volume_folder(containers: Containers, name: str) -> str | None:
+def volume_folder(docker: Docker, name: str) -> str | None:
     """Return a volume's folder on Docker's machine; None if there is no such volume."""
     with translate_errors(f"inspect the volume {name}"), suppress(NotFound):
-        return str(containers.client.inspect_volume(name)["Mountpoint"])
+        return str(docker.client.inspect_volume(name)["Mountpoint"])
     return None
 
 
-def has_folder(containers: Containers, image: str, path: str) -> bool:
+def has_folder(docker: Docker, image: str, path: str) -> bool:
     """Return whether Docker's machine has a path: Docker refuses to create a container with a missing mount."""
     host = {"mounts": _read_only({path: "/folder"})}
     with translate_errors(f"look for {path}"):
         try:
-            with temporary.container(containers.client, image, temporary.NO_PROGRAM, host):
+            with temporary.container(docker.client, image, temporary.NO_PROGRAM, host):
                 return True
         except APIError as error:
             if error.status_code != HTTPStatus.BAD_REQUEST:
@@ -153,15 +154,15 @@ def has_folder(containers: Containers, image: str, path: str) -> bool:
     return False
 
 
-def create_private_folder(containers: Containers, image: str, path: str, user: int, group: int) -> None:
+def create_private_folder(docker: Docker, image: str, path: str, user: int, group: int) -> None:
     """Create a folder with mode 700 on Docker's machine, also where only root may."""
     host = {"binds": [f"{path}:/folder"], "cap_drop": ["ALL"], "cap_add": ["CHOWN"], "security_opt": ["label=disable"]}
     argv = ("sh", "-c", f"chmod 700 /folder && chown {user}:{group} /folder")
     with (
         translate_errors(f"create {path}"),
-        temporary.container(containers.client, image, argv, host, user="0") as made,
+        temporary.container(docker.client, image, argv, host, user="0") as made,
     ):
-        code, output = temporary.run(containers.client, made)
+        code, output = temporary.run(docker.client, made)
     if code:
         raise HaopError(f"cannot create {path}: {output}", hint="create it with mode 700, and repeat the command")
 

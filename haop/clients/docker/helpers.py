@@ -11,6 +11,7 @@ from docker.types import LogConfig
 
 from haop.clients.docker import libpq, temporary
 from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import ExecResult, chunks, run_inside, translate_errors
 from haop.errors import DeadlineExceeded, HaopError, Refused
 from haop.model.config.hosts import SOCKET
@@ -221,16 +222,16 @@ def run_in(containers: Containers, container: str, argv: Sequence[str], variable
         return run_inside(containers.client, container, libpq.with_only(variables, argv), variables=variables)
 
 
-def is_running(containers: Containers, container: str) -> bool:
+def is_running(docker: Docker, container: str) -> bool:
     """Return whether the given container, of any project, exists and runs."""
     with translate_errors(f"inspect {container}"), suppress(NotFound):
-        return bool(containers.client.inspect_container(container)["State"]["Running"])
+        return bool(docker.client.inspect_container(container)["State"]["Running"])
     return False
 
 
-def users_of(containers: Containers, container: str) -> list[str]:
+def users_of(docker: Docker, container: str) -> list[str]:
     """Return the user that the given container, of any project, starts as, and the uids of its processes."""
-    client, users = containers.client, []
+    client, users = docker.client, []
     with translate_errors("list the processes of a container"), suppress(APIError):  # it does not run
         users.append(client.inspect_container(container)["Config"]["User"].partition(":")[0])
         users += [process[-1] for process in client.top(container, "-eo pid,uid")["Processes"] or ()]
@@ -309,10 +310,10 @@ def remove_volume(containers: Containers, volume: str) -> None:
         containers.client.remove_volume(volume)
 
 
-def ensure_network(containers: Containers, name: str) -> None:
+def ensure_network(docker: Docker, name: str) -> None:
     with translate_errors(f"create the network {name}"):
-        if not any(each["Name"] == name for each in containers.client.networks(names=[name])):
-            containers.client.create_network(name)
+        if not any(each["Name"] == name for each in docker.client.networks(names=[name])):
+            docker.client.create_network(name)
 
 
 def ensure_folder(containers: Containers, image: str, path: str) -> set[str]:

@@ -5,6 +5,7 @@ from contextlib import suppress
 from docker.errors import NotFound
 
 from haop.clients.docker.containers import IDENTITY, Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.clients.docker.volumes import INTERNAL
 
@@ -34,10 +35,10 @@ def internal(containers: Containers) -> set[str]:
         return {c["Labels"][_SERVICE] for c in containers.client.containers(all=True, filters={"label": labels})}
 
 
-def projects_with(containers: Containers, volume: str) -> set[str]:
+def projects_with(docker: Docker, volume: str) -> set[str]:
     """Return the projects of all clusters that have a volume of this name."""
     with translate_errors("list volumes"):
-        found = containers.client.volumes(filters={"label": [f"{_VOLUME}={volume}", IDENTITY]})["Volumes"] or []
+        found = docker.client.volumes(filters={"label": [f"{_VOLUME}={volume}", IDENTITY]})["Volumes"] or []
     return {each["Labels"][_PROJECT] for each in found}
 
 

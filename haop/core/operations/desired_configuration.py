@@ -270,10 +270,10 @@ def _has_data_of_its_version(opened: Project) -> bool:
 
 def _volume_exists(volume: str) -> bool:
     from haop.clients.docker import volumes  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - the same
+    from haop.clients.docker.daemon import Docker  # noqa: PLC0415 - the same
 
     try:
-        return volumes.exists(Containers("", None).client, volume)
+        return volumes.exists(Docker().client, volume)
     except HaopError:  # a command that needs Docker reports that
         return True
 

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from haop.clients.docker import volumes
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.operations.init import free_ports
 from haop.core.project import toml_text
 from haop.errors import Refused
@@ -21,7 +21,7 @@ def require_empty_volume(spec: ClusterSpec) -> None:
     """Refuse if this machine has the adopted volume already."""
     for volume in spec.application.volumes.values():
         is_folder = volume.startswith("/")
-        if has_files(Path(volume)) if is_folder else volumes.exists(Containers("", None).client, volume):
+        if has_files(Path(volume)) if is_folder else volumes.exists(Docker().client, volume):
             hint = (
                 "move it away"
                 if is_folder

@@ -16,7 +16,7 @@ from haop.application.override_record import override_of
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.backup.files.records import SELECTION
 from haop.backup.layout import FILE_SNAPSHOTS
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.project import Project
 from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
@@ -80,7 +80,7 @@ def _mounts(project: Project, override: Override) -> tuple[Sequence[DataMount], 
     data = DataDirectory.of_adoption(adoption) if adoption else None
     repositories = [each.repository for each in archives(project.whole.spec.sidecars).values()]
     declared, site = without_override.declarations(override), ComposeLocation.of(override.project)
-    containers = data_mounts.containers_of(Containers("", None), site)
+    containers = data_mounts.containers_of(Docker(), site)
     own = [each for each in containers if each["Labels"].get(data_mounts.SERVICE) in declared.services]
     limits = mount_limits.detect_limits(
         project.root, project.spec, override.project, data=data, repositories=repositories

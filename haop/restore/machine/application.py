@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 from haop.application import compose_project, override_file, relocation, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.operations.other_machine import parse_spec
 from haop.core.project import toml_text
 from haop.core.state.record import DOT_HAOP
@@ -71,7 +71,7 @@ def _protected(stored: StoredProject, config: str, root: Path, image: str | None
     spec = parse_spec(config)
     assert spec.container
     name, service = spec.container.name, spec.container.service or "db"
-    listed = Containers("", None).client.containers(all=True, filters={"name": name}) if name else ()
+    listed = Docker().client.containers(all=True, filters={"name": name}) if name else ()
     if any(f"/{name}" in each["Names"] for each in listed):
         return None
     if name and compose_project.default_file(root.parent):

@@ -22,7 +22,7 @@ from haop.backup.recovery import Recovery
 from haop.backup.service import as_of
 from haop.backup.store.client import StoreClient
 from haop.clients.docker import volumes
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.operations import other_machine
 from haop.core.project import ENV, env_file
 from haop.core.project.names import ID_KEY
@@ -70,7 +70,7 @@ class FileRestore:
             if each.mount.name == COMPOSE_FOLDER:
                 yield f"the application's folder goes into {each.location}"
             elif each.is_volume:
-                exists = volumes.exists(Containers("", None).client, each.location)
+                exists = volumes.exists(Docker().client, each.location)
                 yield f"{each.mount.name} goes into the volume {each.location}{', which exists already' * exists}"
             elif not mount_limits.is_in(each.location, self.site.folder):
                 yield f"outside the folder: {each.location}{', which exists already' * os.path.lexists(each.location)}"
@@ -88,7 +88,7 @@ class FileRestore:
 
     def require_unused(self) -> None:
         """Refuse if a running container writes to one of the places: that may be production."""
-        client = Containers("", None).client
+        client = Docker().client
         for place in (each for each in self.places if each.mount.name != COMPOSE_FOLDER):
             for container in volumes.writers(client, place.location):
                 hint = "stop it; or restore only the database: --no-files"

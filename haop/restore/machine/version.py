@@ -11,7 +11,7 @@ from haop.application.compose_project import ComposeProject
 from haop.backup.files.code_files import is_code
 from haop.backup.files.manifest import Manifest
 from haop.clients.docker import helpers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.model.application_report import Image
 from haop.steps.follow import image_transfer
@@ -78,7 +78,7 @@ def _ran(project: ComposeProject, manifest: Manifest) -> list[str]:
 
 
 def _create_networks(config: Mapping[str, Any], operator: Operator) -> None:
-    docker = Containers("", None)
+    docker = Docker()
     for name in (each["name"] for each in config.get("networks", {}).values() if each.get("external")):
         if not docker.have_networks(name):
             helpers.ensure_network(docker, name)
@@ -91,7 +91,7 @@ def _pull_or_build(
     image: Image, name: str, project: ComposeProject, builder: str | None, report: Callable[[str], None]
 ) -> bool:
     """Give the recorded image this name, or else build one. Return whether it was built."""
-    docker = Containers("", None)
+    docker = Docker()
     if images.has_same_image(docker, name, image):
         return False
     if SourceImage(name=name, image=image, services=()).names_other_version:

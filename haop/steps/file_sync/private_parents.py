@@ -6,7 +6,7 @@ from pathlib import Path
 from haop.application.data_mounts import is_private
 from haop.application.mount_limits import is_below
 from haop.clients.docker import file_workers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.steps.file_sync.records import SyncedMount, SyncedMounts
 from haop.steps.file_sync.survey import Survey
 
@@ -15,7 +15,7 @@ def create(survey: Survey, record: SyncedMounts, image: str) -> None:
     """Create, for the operator alone, the missing parent folders of mounts that the source hides from other users."""
     for mount in _unprotected(survey, record):
         if not os.path.lexists(parent := Path(mount.location).parent):
-            file_workers.create_private_folder(Containers("", None), image, str(parent), record.user, record.group)
+            file_workers.create_private_folder(Docker(), image, str(parent), record.user, record.group)
 
 
 def exposed_mounts(survey: Survey, record: SyncedMounts) -> list[SyncedMount]:

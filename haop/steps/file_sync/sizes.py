@@ -12,7 +12,7 @@ from haop.application.data_directory import patterns_in
 from haop.application.mount_limits import is_below
 from haop.application.mount_names import excluded_in
 from haop.clients.docker import temporary, volumes
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError
 from haop.steps.file_sync.records import SyncedMount, SyncedMounts
@@ -52,7 +52,7 @@ class Size:
 
 def measure(synced: SyncedMounts, exclude: Collection[str], image: str) -> dict[str, Size]:
     """Return the size of each mount's synced files, by name. A missing mount is empty, and is not created."""
-    client = Containers("", None).client
+    client = Docker().client
     found = {mount.name: Size() for mount in synced.places}
     names, docker_mounts, script = [], [], [f"markers={shlex.quote(database_files.MARKERS)}", _FUNCTION]
     for number, mount in enumerate(synced.places):

@@ -16,7 +16,7 @@ from haop.application.images import ServiceImage
 from haop.application.mount_limits import MountLimits
 from haop.backup.config import archives
 from haop.clients.docker import helpers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed
 from haop.model.config import reading
@@ -59,7 +59,7 @@ def examine(project: Project, *, only_mounts: bool = False) -> Survey | None:
         return Survey(problem=error.message)
     except (OSError, UnicodeError) as error:
         return Survey(problem=str(error))
-    docker, site = Containers("", None), ComposeLocation.of(override.project)
+    docker, site = Docker(), ComposeLocation.of(override.project)
     containers = [
         each for each in data_mounts.containers_of(docker, site) if each["Labels"].get(SERVICE) != override.service
     ]
@@ -95,9 +95,7 @@ def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimi
     )
 
 
-def service_users(
-    docker: Containers, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]
-) -> Iterator[int]:
+def service_users(docker: Docker, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]) -> Iterator[int]:
     """Yield the IDs of the users that a service names, or that its processes have.
 
     Many images start as root, and take their user from a variable; a stopped service has no process to show it.

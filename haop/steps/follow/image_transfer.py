@@ -7,7 +7,7 @@ from haop.application.compose_project import ComposeProject
 from haop.application.declared import ComposeLocation
 from haop.application.images import ServiceImage
 from haop.clients.docker import compose, engine
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.errors import CommandFailed, HaopError
 from haop.model.application_report import Image
 from haop.steps.follow.remote import Remote
@@ -20,7 +20,7 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
 
     A tag may mean another image on this machine, which then keeps the tag.
     """
-    docker = Containers("", None)
+    docker = Docker()
     own_name = f"haop-follower:{image.id.rpartition(':')[2][:12]}"
     if name := next((each for each in (image.name, own_name) if images.has_same_image(docker, each, image)), None):
         return name
@@ -33,7 +33,7 @@ def provide_for_nodes(remote: Remote, image: Image, progress: Progress) -> str:
     return name
 
 
-def provide(docker: Containers, remote: Remote | None, image: Image, name: str, report: Callable[[str], None]) -> None:
+def provide(docker: Docker, remote: Remote | None, image: Image, name: str, report: Callable[[str], None]) -> None:
     """Give the source's image this name here. Raises `HaopError` if neither a registry nor `remote` has it."""
     if "@" in name:  # only a pull gives an image its digest
         compose.pull(name, None, report, image.platform)
@@ -43,7 +43,7 @@ def provide(docker: Containers, remote: Remote | None, image: Image, name: str, 
 
 def provide_for_idle_service(remote: Remote, image: ServiceImage, project: ComposeProject, operator: Operator) -> None:
     """Get the image of a service that the source does not run. A failure is a warning."""
-    docker, name = Containers("", None), ComposeLocation.of(project).named(image.name)
+    docker, name = Docker(), ComposeLocation.of(project).named(image.name)
     try:
         if images.has_same_image(docker, name, image.theirs) if image.theirs else docker.has_image(name):
             return
@@ -59,7 +59,7 @@ def provide_for_idle_service(remote: Remote, image: ServiceImage, project: Compo
         operator.warn(f"this machine lacks the image of {image.service}: {error.reason}", hint)
 
 
-def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Callable[[str], None]) -> str:
+def _fetch(docker: Docker, remote: Remote | None, image: Image, report: Callable[[str], None]) -> str:
     """Find the image on this machine, in its registry, or through ssh. Returns a reference to it."""
     if found := _find_local(docker, image):
         return found
@@ -79,7 +79,7 @@ def _fetch(docker: Containers, remote: Remote | None, image: Image, report: Call
     raise HaopError(f"the image {image.name} has not arrived", hint="repeat the command")
 
 
-def _find_local(docker: Containers, image: Image) -> str | None:
+def _find_local(docker: Docker, image: Image) -> str | None:
     with engine.translate_errors("list images"):
         references: list[str] = [image.name, image.id, *docker.client.images(quiet=True)]
     return next((each for each in references if images.has_same_image(docker, each, image)), None)

@@ -8,7 +8,7 @@ from typing import Any
 
 from haop.application import stopping
 from haop.application.override_record import override_of
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.core.operations import desired_configuration
 from haop.core.project import Project, data_version
@@ -183,7 +183,7 @@ def _image_lines(project: Project, promotion: PromotionPlan) -> Iterator[str]:
     if not running_services.read_source(project.records):
         yield f"{promotion.peer} has not reported its images: check that those on this machine are the same"
         return
-    images = service_images.ServiceImages(project, Containers("", None))
+    images = service_images.ServiceImages(project, Docker())
     if stale := ", ".join(service_images.services_of(images.stale(images.to_start()))):
         action = "; if possible, it is fetched before the start" if promotion.starts_application else ""
         yield f"this machine lacks the image that {promotion.peer} runs for {stale}{action}"

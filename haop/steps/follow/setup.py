@@ -13,6 +13,7 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.backup.config import archives
 from haop.clients.docker import compose, engine, helpers
 from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster, adopted_volume
 from haop.core.operations import desired_configuration, other_machine, placement, status
 from haop.core.operations.apply import apply
@@ -76,7 +77,7 @@ def plan(url: str, start: Path, port: int | None, options: SyncOptions, progress
         Refused: the source cannot be followed, or not from here.
         HostUnreachable: ssh has failed.
     """
-    remote, docker = Remote.parse(url), Containers("", None)
+    remote, docker = Remote.parse(url), Docker()
     engine.require_capable(docker.client)
     address = remote.address()
     with progress.step(f"ask {remote.host}") as report:
@@ -332,7 +333,7 @@ def _sync_for_nodes(cluster: Cluster, planned: FollowPlan, progress: Progress) -
     if not (planned.application and any(map(planned.application.brings, sources))):
         return
     image = guard.image()
-    if not Containers("", None).has_image(image["image"]):
+    if not Docker().has_image(image["image"]):
         with progress.step(f"build {image['image']}") as report:
             compose.build(image["image"], guard.image_folder(), image["arguments"], report)
     _pair(cluster, planned, progress)

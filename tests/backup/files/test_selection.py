@@ -177,7 +177,7 @@ def test_survey_that_cannot_run_is_a_problem_only_after_a_deployment_without_hao
     latest, repository = selected(tmp_path, app), FileRepository(cluster="ha", cluster_id="1", store=None)
     backup = task.Task(repository=repository, selection=latest, archive=Mock(), status=status, tags={})
 
-    with patch.object(task, "Containers"), patch.object(deployed, "observe", side_effect=HaopError("denied")):
+    with patch.object(task, "Docker"), patch.object(deployed, "observe", side_effect=HaopError("denied")):
         chosen, problems = backup._follow(latest, [app.listed], print)
 
     assert (chosen, bool(problems)) == (latest, is_reported)

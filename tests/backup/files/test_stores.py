@@ -18,7 +18,7 @@ from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
 from haop.backup.store.access import StoreAccess
 from haop.clients.docker import file_workers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.errors import HaopError
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import wait_until
@@ -143,7 +143,7 @@ def test_timer_takes_snapshots_into_the_store_and_shows_no_secret(files, store, 
         assert not any(secret in docker("inspect", names[0]) for secret in (KEY, "to open it"))
     finally:
         for name in names:
-            file_workers.stop(Containers("", None), name)
+            file_workers.stop(Docker(), name)
     assert files.restored() == described(files.folder)
 
 

@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 
 from haop.clients.docker.compose import build
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.engines.patroni.services import PROXY_IMAGE
 from haop.guard import config as guard
 from haop.system.files import built_image_tag, shipped
@@ -55,7 +55,7 @@ def built_here(name):
     """The host has no network for a build."""
     recipe = shipped("compose") / name
     image = built_image_tag(f"haop-{name}", recipe / "Dockerfile", base=IMAGE)
-    if not Containers("", None).has_image(image):
+    if not Docker().has_image(image):
         build(image, recipe, {"BASE": IMAGE}, print)
     return image
 

@@ -237,7 +237,7 @@ def test_a_follower_names_the_volume_and_the_image_of_a_later_deployment(source,
     monkeypatch.setattr(coverage.synced_mounts, "read_if_enabled", Mock(return_value=record))
     monkeypatch.setattr(survey, "examine", Mock(return_value=found))
     monkeypatch.setattr(coverage, "override_of", Mock(return_value=source[0]))
-    monkeypatch.setattr(coverage.Containers, "has_image", lambda _self, name: name == "old")
+    monkeypatch.setattr(coverage.Docker, "has_image", lambda _self, name: name == "old")
 
     volume, image = (each.message for each in coverage.findings(project, own))
     assert volume.endswith("does not copy: fixed")

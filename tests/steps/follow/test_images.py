@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from haop.application import images, services
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Pairing, Stage
 from haop.model.application_report import RunningService, ServicesReport
@@ -31,7 +31,7 @@ class Promoted:
         self.project = Mock(records=folder)
         pairing.write(folder, OWN)
         self.build(2)
-        theirs = RunningService(name="web", image=images.first_local_image(Containers("", None), self.name))
+        theirs = RunningService(name="web", image=images.first_local_image(Docker(), self.name))
         running_services.store_source(folder, ServicesReport(term=0, services=(theirs,)))
         docker("save", f"--output={folder}/2.tar", theirs.image.id)
         docker("rmi", self.name)
@@ -48,7 +48,7 @@ class Promoted:
         self.services = {"web": {"image": self.name, "init": True, "command": "sleep infinity", **keys}}
         (self.folder / "compose.yaml").write_text(json.dumps({"name": self.name, "services": self.services}))
         starting.Application(self.project, ()).start(None, NO_PROGRESS)
-        found = stale_services.findings(self.project, OWN, Containers("", None))
+        found = stale_services.findings(self.project, OWN, Docker())
         return docker("exec", f"{self.name}-web-1", "cat", "/version").strip(), [
             each.message.rpartition(": ")[2] for each in found
         ]
@@ -93,10 +93,8 @@ def test_the_sources_image_does_not_get_the_tag_of_another_version(promoted):
 
 def test_the_source_reports_what_runs_and_for_a_job_what_would_start(promoted):
     def observed(earlier):
-        found = reporting.observe(
-            Containers("", None), services.override_of(None), Mock(images={"job": promoted.name}), earlier
-        )
-        newest = Containers("", None).image_id(promoted.name)
+        found = reporting.observe(Docker(), services.override_of(None), Mock(images={"job": promoted.name}), earlier)
+        newest = Docker().image_id(promoted.name)
         return found, {each.name: each.image.id == newest for each in found}
 
     promoted.start()

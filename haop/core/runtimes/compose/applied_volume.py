@@ -13,9 +13,9 @@ from haop.core.state.records.configuration import CURRENT
 def clusters() -> list[str]:
     """Return the names of the clusters that have a volume of applied configuration on this machine."""
     from haop.clients.docker import orphans  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
-    from haop.clients.docker.containers import Containers  # noqa: PLC0415 - the same
+    from haop.clients.docker.daemon import Docker  # noqa: PLC0415 - the same
 
-    return sorted(orphans.projects_with(Containers("", None), PROJECT_VOLUME))
+    return sorted(orphans.projects_with(Docker(), PROJECT_VOLUME))
 
 
 def read(cluster: str) -> applied.Files:

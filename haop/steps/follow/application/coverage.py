@@ -8,7 +8,7 @@ from haop.application.declared import ComposeLocation
 from haop.application.mount_names import is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override_record import override_of
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Project
 from haop.core.state.records.pairing import PEER_FILES, Pairing, Stage
 from haop.errors import HaopError
@@ -139,7 +139,7 @@ def _missing_images(project: Project, found: Survey) -> list[str]:
     override = override_of(project)
     assert override
     docker, names = (
-        Containers("", None),
+        Docker(),
         {ComposeLocation.of(override.project).named(each.name) for each in found.images},
     )
     return sorted(name for name in names if not docker.has_image(name))

@@ -12,7 +12,8 @@ from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override import Override
 from haop.application.override_record import override_of
 from haop.clients.docker import other_project
-from haop.clients.docker.containers import ADOPTED_SERVICE_OF, Containers
+from haop.clients.docker.containers import ADOPTED_SERVICE_OF
+from haop.clients.docker.daemon import Docker
 from haop.core.project import Project
 from haop.core.state.record import converted
 from haop.core.state.records.pairing import Pairing, Stage
@@ -28,7 +29,7 @@ from haop.steps.peer.settings import link_of
 _ANSWER_SECONDS = 20.0
 
 
-def update_report(project: Project, paired: Pairing, docker: Containers) -> ServicesReport | None:
+def update_report(project: Project, paired: Pairing, docker: Docker) -> ServicesReport | None:
     """Update and return the stored report of the application's images; None without an application.
 
     A source reports its services and their images, a follower the services whose image it lacks.
@@ -61,7 +62,7 @@ def fetch_source_report(project: Project) -> None:
 
 
 def observe(
-    docker: Containers, override: Override, synced: SyncedMounts | None, earlier: Sequence[RunningService]
+    docker: Docker, override: Override, synced: SyncedMounts | None, earlier: Sequence[RunningService]
 ) -> tuple[RunningService, ...]:
     """Return the application's services with their images.
 
@@ -88,7 +89,7 @@ def observe(
 
 
 def _service_of_container(
-    docker: Containers, site: ComposeLocation, container: Mapping[str, Any], known: RunningService | None
+    docker: Docker, site: ComposeLocation, container: Mapping[str, Any], known: RunningService | None
 ) -> RunningService | None:
     service = container["Labels"][data_mounts.SERVICE]
     name = other_project.image_name(docker.client, container)
@@ -105,7 +106,7 @@ def _service_of_container(
     return known if has_run else _idle_service(docker, site, service, name)
 
 
-def _idle_service(docker: Containers, site: ComposeLocation, service: str, name: str) -> RunningService | None:
+def _idle_service(docker: Docker, site: ComposeLocation, service: str, name: str) -> RunningService | None:
     image = images.first_local_image(docker, site.named(name))
     return RunningService(name=service, image=replace(image, name=name), has_run=False) if image else None
 

@@ -12,7 +12,7 @@ from typing import Any
 from haop.application import images, without_override
 from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.project import Project
 from haop.core.state.records.pairing import Pairing
 from haop.errors import HaopError
@@ -43,7 +43,7 @@ class SourceImage:
 
 
 class ServiceImages:
-    def __init__(self, project: Project, docker: Containers) -> None:
+    def __init__(self, project: Project, docker: Docker) -> None:
         self._project, self._docker, self._override = project, docker, override_of(project)
 
     def to_start(self) -> list[SourceImage]:

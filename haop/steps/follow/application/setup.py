@@ -10,7 +10,7 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override_record import override_of
 from haop.clients.docker import helpers
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.core.project import Project, records_of, toml_text
 from haop.core.state.record import converted
@@ -82,7 +82,7 @@ def expected_folder(original: AdoptionRecord, found: Survey, root: Path, cluster
     )
     if site.project == cluster:
         raise Refused(f"Compose would name the application {cluster}, like the cluster", hint="rename this folder")
-    for container in data_mounts.containers_of(Containers("", None), site):
+    for container in data_mounts.containers_of(Docker(), site):
         other = container["Labels"].get("com.docker.compose.project.working_dir", folder)
         if os.path.realpath(other) != folder:
             hint = "give this folder another name" if PROJECT in found.project else "use a machine without it"
@@ -119,7 +119,7 @@ def plan_file_sync(
     Raises:
         Refused: Compose needs a file that is neither here nor copied.
     """
-    docker, link, found, override = Containers("", None), link_of(spec), offer.application, adoption.override
+    docker, link, found, override = Docker(), link_of(spec), offer.application, adoption.override
     assert link
     assert found
     assert override
@@ -173,7 +173,7 @@ def renew_images(project: Project, operator: Operator, sync_plan: SyncPlan | Non
     if not (paired and override):
         return
     reporting.fetch_source_report(project)
-    present = ServiceImages(project, Containers("", None))
+    present = ServiceImages(project, Docker())
     for image, why in present.renew(present.stale(), paired.url, operator).items():
         operator.warn(f"{stale_message([image], paired)}: {why}", stale_hint([image], paired))
     settled = {each.name for each in present.to_start()}

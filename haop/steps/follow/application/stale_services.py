@@ -6,7 +6,7 @@ from haop.application import data_mounts, images
 from haop.application.declared import ComposeLocation
 from haop.application.override_record import override_of
 from haop.clients.docker import other_project
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.project import Project
 from haop.core.project.audit import record as audit
 from haop.core.state.records import pairing
@@ -23,7 +23,7 @@ def replaceable_images(project: Project, needed: Sequence[SourceImage]) -> list[
     """
     if not (earlier := _read(project)):
         return [*needed]
-    docker, wrong = Containers("", None), {(each.image, each.fingerprint) for each in earlier.services.values()}
+    docker, wrong = Docker(), {(each.image, each.fingerprint) for each in earlier.services.values()}
     present = {
         each.name: found.fingerprint for each in needed if (found := images.first_local_image(docker, each.name))
     }
@@ -32,7 +32,7 @@ def replaceable_images(project: Project, needed: Sequence[SourceImage]) -> list[
 
 def record(project: Project, needed: Sequence[SourceImage], rebuilt: Container[SourceImage]) -> None:
     """Observe which image each service has, and record the services with a wrong one or none."""
-    docker, found = Containers("", None), {}
+    docker, found = Docker(), {}
     for each in needed:
         for service in each.services:
             if (present := _fingerprint(project, docker, service, each.name)) != each.image.fingerprint:
@@ -43,7 +43,7 @@ def record(project: Project, needed: Sequence[SourceImage], rebuilt: Container[S
         _write(project, found)
 
 
-def findings(project: Project, paired: Pairing, docker: Containers) -> Iterator[Finding]:
+def findings(project: Project, paired: Pairing, docker: Docker) -> Iterator[Finding]:
     """Yield a finding if services still have the stale image with which the promotion left them."""
     if stale := _remaining(project, docker):
         names = (name + " (built here from the copied files)" * each.is_rebuilt for name, each in stale.items())
@@ -62,7 +62,7 @@ def acknowledge(project: Project) -> list[str]:
 
     Returns a line that names the services; no line if there are none.
     """
-    if not (stale := _remaining(project, Containers("", None))):
+    if not (stale := _remaining(project, Docker())):
         return []
     lost = f"the image that the other machine ran for {', '.join(stale)}"
     audit(project, "acknowledge", f"lost: {lost}")
@@ -70,7 +70,7 @@ def acknowledge(project: Project) -> list[str]:
     return [lost]
 
 
-def _remaining(project: Project, docker: Containers) -> dict[str, StaleService]:
+def _remaining(project: Project, docker: Docker) -> dict[str, StaleService]:
     services = sorted(found.services.items()) if (found := _read(project)) else ()
     return {
         name: each
@@ -92,7 +92,7 @@ def _write(project: Project, services: Mapping[str, StaleService]) -> None:
     STALE_SERVICES.write(project, StaleServices(paired.term, services))
 
 
-def _fingerprint(project: Project, docker: Containers, service: str, name: str) -> str | None:
+def _fingerprint(project: Project, docker: Docker, service: str, name: str) -> str | None:
     """Return the fingerprint of the image that a service runs, or else of the image with which it would start."""
     override = override_of(project)
     containers = (

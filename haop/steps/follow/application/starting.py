@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from functools import cached_property
 
 from haop.application.services import ApplicationServices
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.core.project import Project
 from haop.errors import HaopError
 from haop.steps.file_sync import synced_mounts
@@ -26,7 +26,7 @@ class Application:
 
     @cached_property
     def _images(self) -> ServiceImages:
-        return ServiceImages(self._project, Containers("", None))
+        return ServiceImages(self._project, Docker())
 
     def get_images(self, url: str | None, progress: Progress) -> dict[SourceImage, str]:
         """Get the source's images before the promotion, and return the reason for each needed image that failed."""
