@@ -7,6 +7,7 @@ Any Compose project, whether its database is adopted or not:
 - `compose_project` describes it, and runs `docker compose` for it. `start_scripts` finds the files that start it.
 - `declared` reads its services and mounts, with `path_origins`. `data_mounts` finds the mounts with its files, within
   the `mount_limits` of the machine; `omissions` says why a mount is left out, and `mount_names` matches exclusions.
+- `sizes` measures the `synced_mounts`, `disk_space` limits their copies, and `users` says who writes into them.
 - `images` identifies its images, `logins` finds its passwords, and `gitignore` keeps haop's secrets out of its git.
 
 The override, with which its database's service leads to a cluster:

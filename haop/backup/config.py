@@ -125,6 +125,10 @@ class Archive(Sidecar):
         return {"ambiguous_keep": self.ambiguous_keep, "history_files": HISTORY_FILES}
 
     @property
+    def has_guard_threads(self) -> bool:
+        return bool(self.files)
+
+    @property
     def wal(self) -> PurePosixPath:
         """The folder of the archived WAL."""
         return PurePosixPath(self.repository, "wal")

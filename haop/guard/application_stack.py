@@ -14,7 +14,6 @@ from itertools import repeat
 from pathlib import PurePosixPath
 
 from haop.addons.endpoint.config import PrimaryEndpoint
-from haop.backup.config import archives
 from haop.clients.postgres import control, replication
 from haop.core.cluster import Cluster, adopted_volume
 from haop.core.cluster.feature import features
@@ -144,7 +143,7 @@ def _stop(cluster: Cluster, at: datetime) -> str | None:
         primary = possible[0] if len(possible) == 1 else None
         complete = {primary} if primary else set()
         due = [name for name in down.stop_order(cluster, nodes) if name not in {LINK, *spec.application.sidecars}]
-        receivers = [name for name in due if name in archives(spec.sidecars)]
+        receivers = [name for name in due if name in spec.sidecars and spec.sidecars[name].wal]
         for name in (name for name in due if name not in {*nodes, *receivers}):
             cluster.runtime.stop(name)
         _tell(cluster, "stopping", "closing")

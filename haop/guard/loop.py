@@ -13,7 +13,6 @@ from functools import partial
 from haop.addons.endpoint.feature import EndpointSupervisor
 from haop.addons.logical.feature import sync_slots_until
 from haop.addons.unreplicated import statistics
-from haop.backup.config import archive_with_files
 from haop.core.cluster import Cluster, trends
 from haop.core.cluster.feature import features
 from haop.core.project import claims, guard_hold, intent, locks, records_of
@@ -117,7 +116,7 @@ class Guard:
         spec = self._cluster.project.spec
         if spec.application.shares_machine:
             run_supervised("passwords", partial(self._follow_passwords, until), until, self._problems)
-        if spec.has_link or archive_with_files(spec.sidecars):
+        if any(sidecar.has_guard_threads for sidecar in spec.sidecars.values()):
             self._supervise_features(until)
         if spec.logical and not spec.follows:
             run_supervised("logical slots", partial(sync_slots_until, self._cluster, until), until, self._problems)

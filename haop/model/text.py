@@ -1,7 +1,10 @@
 """Times, sizes and names as text. They are rounded here and nowhere else."""
 
 import re
+from collections.abc import Sequence
 from datetime import datetime
+
+_MOST_NAMES = 5
 
 # Control characters, invisible characters, and those that change the direction of text; except tab and newline.
 _CONTROLS = re.compile(
@@ -97,3 +100,15 @@ def size(count: int | None) -> str:
     while amount >= 1024 and unit < len(_UNITS) - 1:
         amount, unit = amount / 1024, unit + 1
     return f"{amount:.0f} {_UNITS[unit]}" if unit == 0 else f"{amount:.1f} {_UNITS[unit]}"
+
+
+def abridged_list(names: Sequence[str], count: int) -> str:
+    """Join the first few names for display, and say how many more of `count` there are."""
+    shown = names[:_MOST_NAMES]
+    text = ", ".join(map(printable, shown))
+    return f"{text} and {count - len(shown)} more" if count > len(shown) else text
+
+
+def printable(text: str) -> str:
+    """Make a file's name safe for a terminal: users choose it, and it need not even be UTF-8."""
+    return one_line(shortened(text.encode(errors="backslashreplace").decode()))

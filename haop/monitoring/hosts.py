@@ -21,7 +21,7 @@ from typing import Any, NoReturn
 from haop.clients.docker import examination
 from haop.clients.etcd import client
 from haop.clients.postgres import log
-from haop.clients.postgres.accounts import Accounts
+from haop.core.accounts import Accounts
 from haop.core.cluster import ENGINES, Cluster, trends
 from haop.core.operations.status import Assessment
 from haop.core.project import Event, Project, Secrets, audit

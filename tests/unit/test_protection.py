@@ -8,6 +8,7 @@ import pytest
 from haop.application import data_mounts
 from haop.application.declared import ComposeLocation, DeclaredMount, DeclaredProject
 from haop.application.mount_limits import MountLimits
+from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Health
 from haop.cli.output import doctor
@@ -17,7 +18,6 @@ from haop.diagnostics.doctor.gather_files import unsynced_names
 from haop.diagnostics.doctor.protection import answers
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
-from haop.steps.file_sync.records import SyncedMount, SyncedMounts
 from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
 
 DRILLED = datetime(2026, 1, 31, 12, tzinfo=UTC)

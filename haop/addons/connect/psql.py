@@ -9,9 +9,9 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import IO
 
+from haop.clients.postgres import examine
 from haop.core.cluster import Cluster
 from haop.core.runtimes.base import PASSFILE_LINES
-from haop.diagnostics.check import queries
 from haop.errors import Refused
 from haop.model import authentication, settings
 from haop.model.status import no_primary_error
@@ -61,8 +61,8 @@ def require_safe_public(cluster: Cluster, node: str) -> None:
         ConnectionFailed: the server did not answer.
     """
     endpoint, admin = cluster.runtime.endpoint(node), cluster.accounts.admin
-    for name, allows_connections in queries.databases(endpoint, admin):
-        if allows_connections and (found := queries.overloads(endpoint, replace(admin, database=name))):
+    for name, allows_connections in examine.databases(endpoint, admin):
+        if allows_connections and (found := examine.overloads(endpoint, replace(admin, database=name))):
             raise Refused(
                 f"psql_superuser is not safe in database {name}: these objects of ordinary roles could be called "
                 f"instead of PostgreSQL's own, with the superuser's rights: {', '.join(found)}",

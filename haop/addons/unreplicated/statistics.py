@@ -10,8 +10,8 @@ from dataclasses import replace
 
 import psycopg
 
-from haop.clients.postgres.accounts import Accounts
 from haop.clients.postgres.connection import BoundedConnection, connected, query
+from haop.core.accounts import Accounts
 from haop.model.status import Reachable
 
 _ANSWER_SECONDS = 10.0

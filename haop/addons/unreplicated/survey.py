@@ -10,8 +10,8 @@ import psycopg
 from haop.addons.unreplicated import statistics
 from haop.agent import maintenance
 from haop.clients.postgres import stats
-from haop.clients.postgres.accounts import Accounts
 from haop.clients.postgres.connection import BoundedConnection, Unanswered, connected, query
+from haop.core.accounts import Accounts
 from haop.model.status import Reachable
 
 _SECONDS = 5.0

@@ -19,6 +19,7 @@ from haop.application.declared import PROJECT, ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits, is_below, is_in
 from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
+from haop.application.users import service_users
 from haop.backup.files import mount_table
 from haop.backup.files.layout import Layout
 from haop.backup.files.records import Selection
@@ -27,7 +28,6 @@ from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import CONFIG
-from haop.steps.file_sync.survey import service_users
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"
 _FOLDER, _FILES, _ENV_FILES = (f"{_PROJECT}.{each}" for each in ("working_dir", "config_files", "environment_file"))

@@ -17,6 +17,7 @@ from haop.application.mount_limits import is_in
 from haop.application.omissions import Omission
 from haop.application.override import Override
 from haop.application.override_record import override_of
+from haop.application.users import service_users
 from haop.backup.files import deployed, selection
 from haop.backup.files.layout import Layout
 from haop.backup.files.records import Selection
@@ -27,7 +28,6 @@ from haop.core.state.records.configuration import PROTECTED_CONTAINER
 from haop.errors import CommandFailed, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
-from haop.steps.file_sync.survey import service_users
 
 _ANONYMOUS_MARK = f"({Omission.ANONYMOUS})"  # after the name of a new mount that `haop up` cannot add
 

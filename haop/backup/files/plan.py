@@ -3,19 +3,18 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from haop.application import sizes
 from haop.application.mount_names import COMPOSE_FOLDER, unused_entries
 from haop.application.omissions import Omission
+from haop.application.sizes import Size
+from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.backup.files import mounts
 from haop.backup.files.manifest import outermost
 from haop.backup.files.mounts import Application
 from haop.backup.files.records import Selection
 from haop.backup.files.selection import EXCLUDED
 from haop.errors import HaopError, Refused
-from haop.model.text import one_line, size
-from haop.steps.file_sync import sizes
-from haop.steps.file_sync.findings import abridged_list
-from haop.steps.file_sync.records import SyncedMount, SyncedMounts
-from haop.steps.file_sync.sizes import Size
+from haop.model.text import abridged_list, one_line, size
 
 _OBVIOUS = (Omission.DATABASE_DATA, Omission.DATABASE_SOCKET, Omission.SOCKET, Omission.IN_MEMORY, EXCLUDED)
 

@@ -71,3 +71,23 @@ def hba_rules(connection: BoundedConnection) -> tuple[HbaRule, ...]:
     """Return the rules of `pg_hba.conf`, in order. Raises the driver's errors."""
     with connection.cursor(row_factory=dict_row) as cursor:
         return tuple(HbaRule(**{**row, "databases": tuple(row["databases"])}) for row in cursor.execute(query("hba")))
+
+
+def databases(endpoint: Endpoint, login: Login) -> tuple[tuple[str, bool], ...]:
+    """Every database except templates, and whether it allows connections.
+
+    Raises:
+        ConnectionFailed: the server did not answer.
+    """
+    with connected(endpoint, login) as link:
+        return tuple((name, is_open) for name, is_open in link.execute(query("databases")))
+
+
+def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:
+    """Functions and operators of ordinary roles in the schema public that have the name of a superuser's.
+
+    Raises:
+        ConnectionFailed: the server did not answer.
+    """
+    with connected(endpoint, admin) as link:
+        return tuple(name for (name,) in link.execute(query("overloads")))

@@ -11,8 +11,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import TypeAlias
 
-from haop.clients.postgres.accounts import Accounts
 from haop.clients.postgres.connection import BoundedConnection
+from haop.core.accounts import Accounts
 from haop.core.engines.base import Engine
 from haop.core.project import CONFIG, ENV, Edit, Project, Secrets, loading
 from haop.core.runtimes.base import Runtime

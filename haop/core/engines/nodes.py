@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 
 from haop.clients.postgres import observe, replication
-from haop.clients.postgres.accounts import Accounts
 from haop.clients.postgres.connection import STALL_SECONDS, BoundedConnection, Login, Unanswered, connected
+from haop.core.accounts import Accounts
 from haop.core.engines import work
 from haop.core.engines.base import Switch
 from haop.core.project import Project, Secrets, moved

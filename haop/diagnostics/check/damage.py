@@ -8,9 +8,10 @@ from pathlib import PurePosixPath
 
 import psycopg
 
+from haop.clients.postgres import examine
 from haop.clients.postgres.connection import Login, connected, query
 from haop.core.cluster import Cluster
-from haop.diagnostics.check import compare, queries, repair
+from haop.diagnostics.check import compare, repair
 from haop.diagnostics.check.results import Answer, Contents, NotRead, Reading, TableName, Unreadable
 from haop.errors import ConnectionFailed, HaopError, Refused
 from haop.model.hint import Hint
@@ -42,7 +43,7 @@ def require_other_copy(cluster: Cluster, node: str, operator: Operator) -> None:
     warnings: list[str] = []
     try:
         with operator.step(f"check that {primary.name} can read its tables") as report:
-            for database, is_open in queries.databases(primary.endpoint, cluster.accounts.admin):
+            for database, is_open in examine.databases(primary.endpoint, cluster.accounts.admin):
                 warnings += _check_database(cluster, status, node, database, report) if is_open else ()
     except HaopError as error:
         skip = f"to delete the data of {node} without this check: haop rebuild {node} --accept-loss"

@@ -111,16 +111,6 @@ def rules(endpoint: Endpoint, login: Login) -> tuple[HbaRule, ...]:
         return examine.hba_rules(link)
 
 
-def databases(endpoint: Endpoint, login: Login) -> tuple[tuple[str, bool], ...]:
-    """Every database except templates, and whether it allows connections.
-
-    Raises:
-        ConnectionFailed: the server did not answer.
-    """
-    with connected(endpoint, login) as link:
-        return tuple((name, is_open) for name, is_open in link.execute(query("diagnostics/check/databases")))
-
-
 def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = False) -> RoleFacts | None:
     """A role's attributes, memberships, objects, grants and databases it may connect to; None if it does not exist.
 
@@ -148,16 +138,6 @@ def role_facts(endpoint: Endpoint, admin: Login, role: str, *, adopted: bool = F
         holds=tuple(objects),
         connects_to=tuple(facts["connects_to"]),
     )
-
-
-def overloads(endpoint: Endpoint, admin: Login) -> tuple[str, ...]:
-    """Functions and operators of ordinary roles in the schema public that have the name of a superuser's.
-
-    Raises:
-        ConnectionFailed: the server did not answer.
-    """
-    with connected(endpoint, admin) as link:
-        return tuple(name for (name,) in link.execute(query("diagnostics/check/overloads")))
 
 
 def _objects_and_grants(endpoint: Endpoint, login: Login, role: str, *, shared: bool) -> Iterator[str]:

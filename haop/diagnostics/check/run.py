@@ -6,7 +6,7 @@ from functools import partial
 from itertools import chain
 
 from haop.agent import maintenance
-from haop.clients.postgres import roles
+from haop.clients.postgres import examine, roles
 from haop.clients.postgres.connection import Login, Unanswered, connected
 from haop.core.cluster import Cluster, access
 from haop.core.operations import status as status_operation
@@ -144,7 +144,7 @@ class _CheckRun:
 
     def databases(self, only: str | None) -> list[tuple[str, bool]]:
         """The databases to compare, and whether each allows connections."""
-        found = dict(queries.databases(self.primary.endpoint, self.admin))
+        found = dict(examine.databases(self.primary.endpoint, self.admin))
         if only is not None and only not in found:
             raise Refused(
                 f"there is no database {only!r}{did_you_mean(only, found)}", hint=f"databases: {', '.join(found)}"

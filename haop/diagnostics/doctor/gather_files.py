@@ -13,6 +13,7 @@ from haop.application.mount_names import excluded_in, is_excluded
 from haop.application.omissions import WITH_FILES
 from haop.application.override import Override
 from haop.application.override_record import override_of
+from haop.application.synced_mounts import SyncedMounts
 from haop.backup.config import Archive, Offsite, archive_with_files, archives
 from haop.backup.files.records import SELECTION
 from haop.backup.layout import FILE_SNAPSHOTS
@@ -22,7 +23,6 @@ from haop.errors import HaopError
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Gap
 from haop.steps.file_sync import synced_mounts
-from haop.steps.file_sync.records import SyncedMounts
 from haop.steps.follow.application import coverage
 from haop.steps.peer.settings import link_of
 

@@ -133,6 +133,11 @@ class Sidecar:
         return {"image": self.image}
 
     @property
+    def has_guard_threads(self) -> bool:
+        """Whether a feature works in the guard for this sidecar. Without one, the guard imports no feature's hooks."""
+        return False
+
+    @property
     def wal(self) -> PurePosixPath | None:
         """The folder with the cluster's WAL, as its service sees it; None: it receives none."""
         return None

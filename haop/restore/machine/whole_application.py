@@ -17,13 +17,12 @@ from haop.core.cluster import Cluster
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import Degraded, HaopError
-from haop.model.text import one_line
+from haop.model.text import abridged_list, one_line
 from haop.restore.machine import compose_files, plan, version
 from haop.restore.machine.files import FileRestore
 from haop.restore.machine.plan import Options, Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
-from haop.steps.file_sync.findings import abridged_list
 from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
 

@@ -6,8 +6,8 @@ from haop.core.cluster import Cluster
 from haop.core.project import Project
 from haop.core.project.audit import record
 from haop.core.state.records import pairing
+from haop.model.text import printable
 from haop.steps.file_sync import containers, sync_status
-from haop.steps.file_sync.findings import printable
 from haop.steps.file_sync.synced_mounts import KEPT_DAYS
 from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated

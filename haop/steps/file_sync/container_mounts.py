@@ -5,10 +5,10 @@ from pathlib import PurePosixPath
 
 from haop.application.data_directory import patterns_in
 from haop.application.mount_names import excluded_in, is_excluded
+from haop.application.synced_mounts import SyncedMounts
 from haop.backup.config import archives
 from haop.core.project import Project
 from haop.steps.file_sync.protocol import ContainerMount
-from haop.steps.file_sync.records import SyncedMounts
 from haop.steps.peer.settings import link_of
 
 

@@ -10,12 +10,11 @@ from haop.core.state.records.pairing import Pairing, Stage
 from haop.model.application_report import FilesReport, FileSyncStatus, Obstacle
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.model.text import elapsed_seconds, one_line, shortened
+from haop.model.text import abridged_list, elapsed_seconds, printable
 from haop.steps.file_sync.synced_mounts import KEPT_DAYS
 
 OLD_SECONDS = 120  # four syncs
 _LONG_SYNC_SECONDS = 600  # the same limit while a sync advances, as after a large upload
-_MOST_NAMES = 5
 
 
 def is_outdated(status: FileSyncStatus, now: float) -> bool:
@@ -168,15 +167,3 @@ def _outdated_hint(paired: Pairing, report: FilesReport) -> str:
 
 def _follower_name(paired: Pairing) -> str:
     return "this follower" if paired.stage is Stage.FOLLOWER else f"the follower {paired.peer}"
-
-
-def abridged_list(names: Sequence[str], count: int) -> str:
-    """Join the first few names for display, and say how many more of `count` there are."""
-    shown = names[:_MOST_NAMES]
-    text = ", ".join(map(printable, shown))
-    return f"{text} and {count - len(shown)} more" if count > len(shown) else text
-
-
-def printable(text: str) -> str:
-    """Make a file's name safe for a terminal: users choose it, and it need not even be UTF-8."""
-    return one_line(shortened(text.encode(errors="backslashreplace").decode()))

@@ -9,10 +9,11 @@ from dataclasses import replace
 from itertools import repeat
 from pathlib import Path
 
+from haop.application import disk_space
 from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.errors import HaopError
 from haop.model.text import size
-from haop.steps.file_sync import compose_files, disk_space, rsync, sqlite_files
+from haop.steps.file_sync import compose_files, rsync, sqlite_files
 from haop.steps.file_sync.changes import Change, Fate, batches, parent_folders
 from haop.steps.file_sync.checksums import ChecksumCandidates
 from haop.steps.file_sync.differences import Comparison, Differences, History

@@ -8,19 +8,18 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from haop.application import override_file, path_origins, without_override
+from haop.application import disk_space, override_file, path_origins, without_override
 from haop.application.data_mounts import DataMount
 from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits
 from haop.application.mount_names import COMPOSE_FOLDER, is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override import Override
+from haop.application.sizes import Size, nearest_visible
+from haop.application.synced_mounts import SyncedMounts
 from haop.errors import CommandFailed, HaopError, Refused
-from haop.model.text import size
-from haop.steps.file_sync import disk_space, private_parents, recording
-from haop.steps.file_sync.findings import abridged_list
-from haop.steps.file_sync.records import SyncedMounts
-from haop.steps.file_sync.sizes import Size, nearest_visible
+from haop.model.text import abridged_list, size
+from haop.steps.file_sync import private_parents, recording
 from haop.steps.file_sync.survey import Survey
 from haop.steps.file_sync.synced_mounts import KEPT_DAYS
 

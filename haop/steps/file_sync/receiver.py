@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from haop.application.disk_space import NoRoom
 from haop.core.state.record import converted
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Stage
@@ -20,7 +21,6 @@ from haop.model.application_report import HeldDeletion, Obstacle
 from haop.model.service import Endpoint
 from haop.steps.file_sync import sync_status, tunnel
 from haop.steps.file_sync.differences import Differences
-from haop.steps.file_sync.disk_space import NoRoom
 from haop.steps.file_sync.mount_sync import MountSync
 from haop.steps.file_sync.protocol import LAST_SYNC_PREFIX, STORE, TASK, SourceDaemon, SyncTask
 from haop.steps.file_sync.records import SYNC_REQUEST

@@ -8,10 +8,11 @@ from haop.application import mount_limits
 from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.mount_limits import MountLimits
 from haop.application.relocation import moved_path
+from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.core.project import Project
 from haop.errors import Refused
 from haop.steps.file_sync import survey
-from haop.steps.file_sync.records import SYNCED_MOUNTS, SyncedMount, SyncedMounts
+from haop.steps.file_sync.records import SYNCED_MOUNTS
 from haop.steps.file_sync.survey import Survey
 
 _PROJECT, _KEY = "com.docker.compose.project", "com.docker.compose.volume"

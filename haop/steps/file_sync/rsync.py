@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from haop.application import disk_space
 from haop.errors import CommandFailed, HaopError
-from haop.steps.file_sync import disk_space
 from haop.system import programs
 
 # No devices, sockets or extended attributes, which hold capabilities. Times count to the nanosecond, because an

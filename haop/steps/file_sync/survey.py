@@ -1,11 +1,10 @@
 """The source tells its follower of the application's mounts, users and images. Changes nothing."""
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
 
 from haop.application import data_mounts, images, mount_limits, without_override
 from haop.application.adoption_record import AdoptionRecord
@@ -14,8 +13,8 @@ from haop.application.data_mounts import SERVICE, DataMount
 from haop.application.declared import ComposeLocation, DeclaredMount
 from haop.application.images import ServiceImage
 from haop.application.mount_limits import MountLimits
+from haop.application.users import service_users
 from haop.backup.config import archives
-from haop.clients.docker import helpers
 from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Project
 from haop.errors import CommandFailed
@@ -93,18 +92,6 @@ def limits(root: Path, spec: ClusterSpec, adoption: AdoptionRecord) -> MountLimi
     return mount_limits.detect_limits(
         root, spec, adoption.override.project, data=DataDirectory.of_adoption(adoption), repositories=repositories
     )
-
-
-def service_users(docker: Docker, service: Mapping[str, Any], containers: Sequence[Mapping[str, Any]]) -> Iterator[int]:
-    """Yield the IDs of the users that a service names, or that its processes have.
-
-    Many images start as root, and take their user from a variable; a stopped service has no process to show it.
-    """
-    named = [service.get("user", "").partition(":")[0]]
-    named += [value for key, value in service.get("environment", {}).items() if key.endswith("UID")]
-    for container in containers:
-        named += helpers.users_of(docker, container["Id"])
-    return (int(each) for each in named if each and each.isdecimal())
 
 
 def _exclude(project: Project) -> tuple[str, ...]:

@@ -1,7 +1,8 @@
 """The folders and volumes that are synced. Only `haop follow` chooses them, on both machines."""
 
+from haop.application.synced_mounts import SyncedMounts
 from haop.core.project import Project
-from haop.steps.file_sync.records import SYNCED_MOUNTS, SyncedMounts
+from haop.steps.file_sync.records import SYNCED_MOUNTS
 from haop.steps.peer.settings import link_of
 
 KEPT_DAYS = 7  # for which the follower keeps a replaced or deleted file

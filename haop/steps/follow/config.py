@@ -30,6 +30,10 @@ class Link(LinkSettings):
     slots: ClassVar[tuple[str, ...]] = (FOLLOWER,)
     templates: ClassVar[tuple[str, ...]] = ("link.sh",)
 
+    @property
+    def has_guard_threads(self) -> bool:
+        return True
+
     def service(self, context: SidecarContext) -> Service:
         """Return the definition of the link's service.
 

@@ -10,7 +10,9 @@ from functools import partial
 from pathlib import Path
 
 from haop import __version__
+from haop.application import sizes
 from haop.application.images import first_local_image as find_image
+from haop.application.sizes import Size
 from haop.clients.docker import engine, images
 from haop.clients.postgres import replication
 from haop.core.cluster import Cluster
@@ -27,9 +29,8 @@ from haop.model.config.deployment import COMPOSE
 from haop.model.config.sidecar import LINK
 from haop.model.config.spec import node_image
 from haop.model.hint import Hint, only_up
-from haop.steps.file_sync import recording, sizes, survey
+from haop.steps.file_sync import recording, survey
 from haop.steps.file_sync.records import SYNCED_MOUNTS
-from haop.steps.file_sync.sizes import Size
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import peer_files
 from haop.steps.follow.prerequisites import require_guard_service

@@ -9,7 +9,7 @@ from typing import Any
 from haop.addons.pooler.config import Pooler
 from haop.application import gitignore
 from haop.backup.config import Archive, Offsite
-from haop.clients.postgres.accounts import Accounts
+from haop.core.accounts import Accounts
 from haop.core.operations import sizing
 from haop.core.operations.init import InitOptions, check_config, specification
 from haop.core.project import CONFIG, ENV, Project, config_file, env_file, rendering, toml_text

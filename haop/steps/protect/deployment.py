@@ -1,6 +1,6 @@
 """The entry through which `Cluster.of` gets the runtime and the engine of a protected container."""
 
-from haop.clients.postgres.accounts import Accounts
+from haop.core.accounts import Accounts
 from haop.core.project import Project, Secrets
 from haop.steps.protect.engine import ObservingEngine
 from haop.steps.protect.runtime import ContainerRuntime

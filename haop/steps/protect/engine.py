@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import NoReturn
 
 from haop.backup.config import Archive, archive_with_files
-from haop.clients.postgres.accounts import Accounts
+from haop.core.accounts import Accounts
 from haop.core.engines.nodes import Nodes
 from haop.core.project import Project, Secrets
 from haop.errors import DeadlineExceeded, Refused

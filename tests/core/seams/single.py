@@ -7,8 +7,8 @@ from pathlib import Path, PurePosixPath
 from typing import Any, NoReturn
 
 from haop.clients.postgres import observe
-from haop.clients.postgres.accounts import Accounts
 from haop.clients.postgres.connection import connected
+from haop.core.accounts import Accounts
 from haop.core.project import Project, Secrets
 from haop.core.runtimes.base import Runtime
 from haop.errors import ConnectionFailed, Refused

@@ -15,10 +15,10 @@ from tempfile import mkdtemp
 
 import pytest
 
+from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.steps.file_sync import container_mounts, rsync, sender, sync_status
 from haop.steps.file_sync.protocol import InheritedFiles, RsyncModule, SourceDaemon, SyncTask
 from haop.steps.file_sync.receiver import Receiver
-from haop.steps.file_sync.records import SyncedMount, SyncedMounts
 from haop.steps.file_sync.store import Store
 from haop.system.waiting import wait_until
 from tests import support

@@ -16,13 +16,13 @@ from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.images import ServiceImage
 from haop.application.override import Override
 from haop.application.relocation import with_paths_in
+from haop.application.sizes import Size
 from haop.core.state.records.pairing import Stage
 from haop.errors import HaopError, Refused
 from haop.model.application_report import Image, RunningService, ServicesReport
 from haop.monitoring.alerts import alert_of
 from haop.steps.file_sync import plan, survey
 from haop.steps.file_sync.records import SYNCED_MOUNTS
-from haop.steps.file_sync.sizes import Size
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import promotion_plan
 from haop.steps.follow.application import coverage, running_services

@@ -10,8 +10,8 @@ from haop.application import mount_limits
 from haop.application.adoption_record import AdoptedVolume, AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.application.synced_mounts import SyncedMount
 from haop.steps.file_sync import container_mounts, recording, survey
-from haop.steps.file_sync.records import SyncedMount
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow.project_files import parse_spec
 from tests.steps.file_sync.folders import MARKS, Folders, contents, write

@@ -9,10 +9,10 @@ import pytest
 
 from haop.application.data_mounts import DataMount
 from haop.application.declared import DeclaredMount
+from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.core.cluster import Cluster
 from haop.core.project import find, load
 from haop.steps.file_sync import containers, private_parents, sync_status, synced_mounts
-from haop.steps.file_sync.records import SyncedMount, SyncedMounts
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow.application import readiness
 from haop.system.progress import NO_PROGRESS

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from haop.clients.postgres import roles
-from haop.clients.postgres.accounts import Accounts
+from haop.core.accounts import Accounts
 from haop.core.project import CONFIG, ENV
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import BASE_FILES, PEER_FILES, Pairing, Stage

@@ -9,11 +9,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from haop.application import disk_space
 from haop.backup.files.protocol import CACHE, WORK, Snapshot
 from haop.backup.files.worker.backend import Backend
 from haop.errors import CommandFailed, HaopError
 from haop.model.text import size
-from haop.steps.file_sync import disk_space
 from haop.system import programs
 
 FAILED, UNREAD_FILES, NO_REPOSITORY, _LOCKED = 1, 3, 10, 11  # exit codes

@@ -12,7 +12,7 @@ from contextlib import closing
 from multiprocessing.connection import Connection
 from pathlib import Path
 
-from haop.steps.file_sync import disk_space
+from haop.application import disk_space
 from haop.system.clock import scaled
 
 _LIMIT_SECONDS, _BUSY_SECONDS = 120.0, 60.0

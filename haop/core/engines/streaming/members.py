@@ -15,9 +15,9 @@ from itertools import islice, takewhile
 from pathlib import Path, PurePosixPath
 
 from haop.clients.postgres import control, replication
-from haop.clients.postgres.accounts import Accounts
 from haop.clients.postgres.connection import BoundedConnection
 from haop.clients.postgres.settings import with_endpoint
+from haop.core.accounts import Accounts
 from haop.core.engines.base import EventCallback
 from haop.core.engines.nodes import Nodes
 from haop.core.engines.streaming import promotions, unconfirmed_standbys

@@ -8,6 +8,7 @@ from haop.application.declared import ComposeLocation
 from haop.application.mount_names import is_excluded, unused_entries
 from haop.application.omissions import Omission
 from haop.application.override_record import override_of
+from haop.application.synced_mounts import SyncedMounts
 from haop.clients.docker.daemon import Docker
 from haop.core.project import CONFIG, Project
 from haop.core.state.records.pairing import PEER_FILES, Pairing, Stage
@@ -16,7 +17,7 @@ from haop.model.config import reading
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.steps.file_sync import survey, synced_mounts
-from haop.steps.file_sync.records import SYNCED_MOUNTS, SyncedMounts
+from haop.steps.file_sync.records import SYNCED_MOUNTS
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import peer_files
 from haop.steps.follow.application import running_services

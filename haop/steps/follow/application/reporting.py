@@ -11,6 +11,7 @@ from haop.application import data_mounts, images, stopping
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override import Override
 from haop.application.override_record import override_of
+from haop.application.synced_mounts import SyncedMounts
 from haop.clients.docker import other_project
 from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
@@ -20,7 +21,6 @@ from haop.core.state.records.pairing import Pairing, Stage
 from haop.errors import HaopError
 from haop.model.application_report import RunningService, ServicesReport
 from haop.steps.file_sync import synced_mounts
-from haop.steps.file_sync.records import SyncedMounts
 from haop.steps.follow.application import running_services
 from haop.steps.follow.application.service_images import ServiceImages, services_of
 from haop.steps.peer import channel

@@ -5,10 +5,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.application import compose_project, data_mounts, mount_names, override_file
+from haop.application import compose_project, data_mounts, mount_names, override_file, sizes
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override_record import override_of
+from haop.application.sizes import Size
 from haop.clients.docker import helpers
 from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
@@ -17,10 +18,9 @@ from haop.core.state.record import converted
 from haop.core.state.records import pairing
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec, node_image
-from haop.steps.file_sync import containers, plan, private_parents, sizes, survey
+from haop.steps.file_sync import containers, plan, private_parents, survey
 from haop.steps.file_sync.plan import SyncPlan
 from haop.steps.file_sync.records import SYNCED_MOUNTS
-from haop.steps.file_sync.sizes import Size
 from haop.steps.file_sync.survey import Survey
 from haop.steps.follow import image_transfer
 from haop.steps.follow.application import copied_folder, reporting

@@ -1,4 +1,4 @@
-"""Limits how much the file sync may write: the follower's node needs the rest of the disk."""
+"""Limits how much a copy of the application's files may write: the database needs the rest of the disk."""
 
 import os
 from pathlib import Path

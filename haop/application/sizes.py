@@ -11,11 +11,11 @@ from haop.application import database_files
 from haop.application.data_directory import patterns_in
 from haop.application.mount_limits import is_below
 from haop.application.mount_names import excluded_in
+from haop.application.synced_mounts import SyncedMount, SyncedMounts
 from haop.clients.docker import temporary, volumes
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.errors import HaopError
-from haop.steps.file_sync.records import SyncedMount, SyncedMounts
 
 _BLOCK = 4096
 # For BusyBox too: the nodes' image is the one that both machines have.
