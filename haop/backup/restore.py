@@ -14,7 +14,7 @@ from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import prepare_replacement
-from haop.core.engines.base import Restorable
+from haop.core.engines.base import Distributed, Restorable
 from haop.core.engines.nodes import observe_after_stall
 from haop.core.operations import declared, outage, status, up, up_steps
 from haop.core.project import guard_hold
@@ -95,7 +95,7 @@ def require_hosts(cluster: Cluster, *, despite_lost: bool = False) -> list[str]:
     states = {node.name: cluster.runtime.state(node.name) for node in cluster.project.spec.nodes}
     unknown = [name for name, found in states.items() if found.state is State.UNKNOWN]
     for name in unknown:
-        if not (despite_lost and restorable(cluster).has_lost(name)):
+        if not (despite_lost and isinstance(cluster.engine, Distributed) and cluster.engine.has_lost(name)):
             wait = "if its machine has just failed, repeat the command in half a minute; " if despite_lost else ""
             hint = Hint(f"{wait}if it is gone for good, remove its node from haop.toml, then: haop up --prune", "up")
             raise Refused(f"the state of {name} is unknown: {states[name].remark}", hint=hint)

@@ -5,6 +5,7 @@ from datetime import timedelta
 from haop.clients.postgres.connection import Login
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
+from haop.core.engines.base import Replicating
 from haop.core.engines.nodes import observe_after_stall
 from haop.core.project import intent, planned_work
 from haop.drills import queries
@@ -65,7 +66,9 @@ def finish(cluster: Cluster) -> None:
     Raises:
         DeadlineExceeded: a standby does not replay the removal of the table.
     """
-    cluster.engine.await_replay(_drop_ledger(cluster))
+    dropped = _drop_ledger(cluster)
+    if isinstance(cluster.engine, Replicating):
+        cluster.engine.await_replay(dropped)
     for unfinished in cluster.project.drills.glob("*.new"):
         unfinished.unlink(missing_ok=True)
     intent.clear(cluster.project)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from haop.backup.changes import names
 from haop.core.cluster import Cluster, access
-from haop.core.engines.base import SETTLED_SECONDS
+from haop.core.engines.base import SETTLED_SECONDS, Replicating
 from haop.core.operations import outage, status
 from haop.core.project import guard_hold, intent
 from haop.core.project.audit import audited
@@ -94,8 +94,7 @@ class DrillRun:
                         self.stage.restore_redundancy(standbys_unaffected=self.drill.keeps_standbys)
                         time.sleep(scaled(COOL_DOWN_SECONDS))
                 self.await_whole_cluster()
-                # A running guard saves the discarded WAL itself.
-                saved = "" if self.stage.guarded else self.cluster.engine.save_discarded_wal()
+                saved = self.save_discarded_wal()
                 self.add_guard_phases()
                 report = compile_report(self)
                 page = run_page(report, self.ledger, history.collect(self.cluster.project, report))
@@ -182,7 +181,8 @@ class DrillRun:
             made = queries.make_ledger(
                 runtime.endpoint(self.ledger.old_primary), self.cluster.accounts.admin, login.database, login.user
             )
-            engine.await_replay(made, held=True)  # clients read from every standby
+            if isinstance(engine, Replicating):
+                engine.await_replay(made, held=True)  # clients read from every standby
             # `haop backup changes` leaves these tables out by name. After the fault, the backup service may be down.
             names.record(self.cluster)
         yield
@@ -320,7 +320,12 @@ class DrillRun:
             if self.stage.guarded and self.cluster.project.spec.synchronous:
                 # Until the standbys are recorded as having every write, a failover would be refused.
                 with guard_hold.hold(self.cluster.project, "drill"):
-                    self.cluster.engine.await_streaming(frozenset(), STEADY_SECONDS)
+                    self.cluster.replication.await_streaming(frozenset(), STEADY_SECONDS)
+
+    def save_discarded_wal(self) -> str:
+        """Save the WAL that a rejoin has discarded, unless a running guard does that. Returns what was saved."""
+        engine = self.cluster.engine
+        return engine.save_discarded_wal() if isinstance(engine, Replicating) and not self.stage.guarded else ""
 
     def damage(self) -> Finding | None:
         """A problem of replication, or of a route to the primary, that was not there before the drill."""

@@ -137,7 +137,7 @@ class Stage:
             moment = self._wait_until(self.promotion, f"{self.promoter} to promote a standby", hint=hint)
             self.new_primary, self.ledger.promoted_at = moment.node, moment.at
         else:
-            done = self.cluster.engine.failover(None).run(NO_PROGRESS, self.note)
+            done = self.cluster.replication.failover(None).run(NO_PROGRESS, self.note)
             self.new_primary, self.salvaged_bytes = done.node, done.salvaged_bytes
         self.await_writes("the new primary to acknowledge writes", except_by=self.ledger.old_primary)
 
@@ -199,8 +199,10 @@ class Stage:
                 and not self.observer.any_unreachable(since=self.ledger.fault_at)
             )
             if self.new_primary and not self.guarded:
-                self.cluster.engine.rejoin(self.ledger.old_primary).run(NO_PROGRESS, self.note)
-                self.cluster.engine.await_streaming(frozenset(self.nodes.keys() - {self.new_primary}), REJOIN_SECONDS)
+                self.cluster.replication.rejoin(self.ledger.old_primary).run(NO_PROGRESS, self.note)
+                self.cluster.replication.await_streaming(
+                    frozenset(self.nodes.keys() - {self.new_primary}), REJOIN_SECONDS
+                )
             else:
                 self.restart_stopped_nodes()
         except HaopError as error:

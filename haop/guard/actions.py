@@ -173,7 +173,7 @@ class Actions:
         started_at = time.monotonic()
         node = self._operations.reinstate()
         loss = "nothing, unless the WAL of the old primary is damaged"
-        kept = self._cluster.engine.save_discarded_wal()  # stores the loss, if the node recovered without some WAL
+        kept = self._cluster.replication.save_discarded_wal()  # stores the loss, if the node recovered without some WAL
         try:
             known = [each.extent for each in losses.read(self._cluster.project) if each.node == node]
         except (HaopError, OSError) as error:

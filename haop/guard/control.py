@@ -6,6 +6,7 @@ from itertools import islice
 from typing import Any
 
 from haop.core.cluster import Cluster
+from haop.core.engines.base import Distributed
 from haop.core.project import Event, guard_hold
 from haop.errors import Refused
 from haop.guard import boot, cron, process
@@ -47,7 +48,7 @@ def overview(cluster: Cluster) -> Overview:
 
 def pause(cluster: Cluster, seconds: float | None, why: str, duration: str | None) -> str:
     """Pause automatic failover; `duration` is `seconds` as typed. Returns what is paused, and how long."""
-    if not cluster.deployment.has_guard:
+    if isinstance(cluster.engine, Distributed):
         cluster.engine.pause(on=True, seconds=seconds)
         end = f"for {duration}" if duration else "until haop guard resume"
         return f"Patroni is paused: no automatic failover {end}"
@@ -60,7 +61,7 @@ def pause(cluster: Cluster, seconds: float | None, why: str, duration: str | Non
 
 def resume(cluster: Cluster) -> str:
     """End a pause; returns what has changed."""
-    if not cluster.deployment.has_guard:
+    if isinstance(cluster.engine, Distributed):
         cluster.engine.pause(on=False)
         return "Patroni fails over again"
     return "guard resumed" if guard_hold.resume(cluster.project) else "the guard was not paused"

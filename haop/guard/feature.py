@@ -6,6 +6,7 @@ from datetime import datetime
 
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature
+from haop.core.engines.base import Replicating
 from haop.core.project import applied, guard_hold
 from haop.core.project.placement import PlacementFailed
 from haop.core.state.records.configuration import Placement
@@ -56,7 +57,8 @@ class GuardFeature(Feature):
         if cluster.guarded != is_working or not process.is_current(project, guard):
             with progress.step("start the guard" if cluster.guarded else "stop the guard"), guard_hold.hold(project):
                 _start_or_stop(cluster)
-            if guard and not project.spec.follows:  # it may have set synchronous standbys by the former haop.toml
+            # It may have set synchronous standbys by the former haop.toml.
+            if guard and not project.spec.follows and isinstance(cluster.engine, Replicating):
                 cluster.engine.await_streaming(frozenset(), _SYNC_SECONDS)
         if project.spec.guard_is_service:
             boot.retire(project, progress)

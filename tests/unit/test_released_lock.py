@@ -2,11 +2,12 @@
 
 from contextlib import nullcontext
 from datetime import UTC, datetime
-from unittest.mock import MagicMock, Mock
+from unittest.mock import MagicMock, Mock, create_autospec
 
 import pytest
 
 from haop.core.cluster import command_lock
+from haop.core.engines.patroni.engine import PatroniEngine
 from haop.core.operations import images
 from haop.core.project import Event, audit
 from haop.errors import ConnectionFailed, Refused
@@ -38,7 +39,7 @@ def test_only_a_new_command_of_another_operator_outdates_an_answer(project, monk
 
 
 def test_node_that_returns_during_a_pull_does_not_refuse_up(project, monkeypatch):
-    shop = MagicMock(project=project)
+    shop = MagicMock(project=project, engine=create_autospec(PatroniEngine, instance=True))
     shop.engine.observe.return_value = cluster(primary("db1"))
 
     def pull(*_):

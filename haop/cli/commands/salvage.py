@@ -45,7 +45,7 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
     project = load_project(ctx)
     try:
-        if project.spec.hosts and (fetched := Cluster.of(project).engine.save_discarded_wal()):  # no guard does it
+        if project.spec.hosts and (fetched := Cluster.of(project).replication.save_discarded_wal()):  # no guard does it
             Terminal().remark(fetched)
     except HaopError as error:
         Terminal().warn(f"WAL on the hosts is not listed: {error.message}", error.hint)

@@ -13,7 +13,7 @@ from typing import TypeAlias
 
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.accounts import Accounts
-from haop.core.engines.base import Engine
+from haop.core.engines.base import Distributed, Engine, Replicating
 from haop.core.project import CONFIG, ENV, Edit, Project, Secrets, loading
 from haop.core.runtimes.base import Runtime
 from haop.errors import BadConfiguration, Refused
@@ -22,6 +22,7 @@ from haop.model.config.sections import HEARTBEAT, max_connections
 from haop.model.config.sidecar import SidecarContext
 from haop.model.config.spec import node_image
 from haop.model.config.table import did_you_mean
+from haop.model.hint import Hint
 from haop.model.server import Role
 from haop.model.service import Endpoint, Service
 
@@ -92,6 +93,14 @@ class Cluster:
     @property
     def deployment(self) -> Deployment:
         return self.project.spec.deployment
+
+    @property
+    def replication(self) -> Replicating:
+        """The engine, for work that needs standbys. Raises `Refused` if the engine has none."""
+        if not isinstance(self.engine, Replicating):
+            hint = Hint("make one: haop adopt", "adopt") if self.project.spec.container else None
+            raise Refused("that needs a cluster", hint=hint)
+        return self.engine
 
     def services(self) -> Mapping[str, Service]:
         """Return the definitions of all services by name: the nodes, then the sidecars."""
@@ -218,13 +227,13 @@ def _certificate(folder: Path, name: str) -> tuple[str, str]:
     return certificates.issue(folder, name)
 
 
-def _streaming(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Engine:
+def _streaming(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Replicating:
     from haop.core.engines.streaming.engine import StreamingEngine  # noqa: PLC0415 - a megabyte that other engines spare
 
     return StreamingEngine(project, secrets, runtime, accounts)
 
 
-def _patroni(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Engine:
+def _patroni(project: Project, secrets: Secrets, runtime: Runtime, accounts: Accounts) -> Distributed:
     from haop.core.engines.patroni.engine import PatroniEngine  # noqa: PLC0415 - takes a tenth of a second, with Docker
 
     return PatroniEngine(project, secrets, runtime, accounts)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TypeVar
 
-from haop.core.engines.base import Engine
+from haop.core.engines.base import Distributed, Engine
 from haop.core.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Stage
@@ -48,7 +48,7 @@ class _Locks:
                 guard_hold.await_action(self.project)  # a plan made during a failover would be outdated at once
         except DeadlineExceeded as error:
             raise Refused(error.message, hint=error.hint) from error
-        if self.engine:
+        if isinstance(self.engine, Distributed):
             self.opened.enter_context(self.engine.cluster_lock(self.command))
 
     def release(self) -> None:
@@ -63,7 +63,7 @@ _held: list[_Locks] = []
 def held(project: Project, engine: Engine | None, command: str, *, replacing: bool = False) -> Iterator[None]:
     """Hold the locks that keep other commands from changing the cluster while the context is open.
 
-    With an engine, they also exclude the commands of other machines.
+    With a `Distributed` engine, they also exclude the commands of other machines.
 
     The guard stays active. It is held only until there is a primary: if the command is `replacing` the data of nodes
     that do not run, or if another machine takes the writes.

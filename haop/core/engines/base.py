@@ -103,7 +103,7 @@ class Move(Protocol[Plan_co, Result_co]):
 
 
 class Engine(Protocol):
-    """Runs the nodes as one cluster with one primary, and changes their roles."""
+    """Brings the servers up, and observes them. The protocols below have what only some engines can do."""
 
     def services(self) -> Mapping[str, Service]:
         """Return the service definitions of the nodes, by name."""
@@ -123,20 +123,6 @@ class Engine(Protocol):
 
     def findings(self, status: ClusterStatus) -> Iterable[Finding]:
         """Return findings about the engine itself, in addition to those about the PostgreSQL servers."""
-
-    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
-        """Exclude haop commands on other machines from changing the cluster while the context is open.
-
-        Raises:
-            Refused: another command holds the lock.
-        """
-
-    def pause(self, *, on: bool, seconds: float | None = None) -> None:
-        """Pause or resume the engine's own automatic failover. With `seconds`, the pause ends by itself.
-
-        Raises:
-            Refused: the engine has no automatic failover; the guard provides it.
-        """
 
     def converge(
         self,
@@ -158,33 +144,23 @@ class Engine(Protocol):
             NoPrimary: no node may be the primary, or two are.
         """
 
-    def plan_host_changes(self) -> Move[Sequence[str], None] | None:
-        """Return the steps that changed hosts need before they get new files.
-
-        The plan lists those that interrupt clients.
-
-        None if the engine runs on one machine.
-        """
-
-    def record_hosts(self, *, forget_silent: bool) -> None:
-        """Record the hosts of the deployment; `forget_silent` drops removed hosts that do not answer."""
-
     def stop(self, node: str) -> None:
         """Stop a node cleanly. To stop all nodes, stop the primary first."""
 
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         """Return the settings and services that need a restart; `outdated` services run with an older definition."""
 
-    def restart(
-        self,
-        progress: Progress,
-        nodes: frozenset[str] | None = None,
-        *,
-        rolling: bool = False,
-        outdated: Collection[str] = (),
-        note: EventCallback = ignore_event,
-    ) -> None:
-        """Restart these nodes, or all: in place, or one after the other with a switchover."""
+    def role_on_disk(self, node: str) -> Role | None:
+        """Return the role in which a running or stopped node would start with its data; None if it has no data."""
+
+    @property
+    def guard_operations(self) -> "GuardOperations | None":
+        """The operations that the guard uses; None if the engine fails over by itself."""
+
+
+@runtime_checkable
+class Replicating(Engine, Protocol):
+    """An engine with standbys, which changes the roles of its nodes."""
 
     def switchover(self, to: str | None) -> Move["Switch", tuple[str, ...]]:
         """Move the primary role to a standby. The result has a sentence for each standby that is not streaming yet."""
@@ -198,6 +174,17 @@ class Engine(Protocol):
     def rebuild(self, node: str) -> Move[str, str]:
         """Replace the data of a node by a clone of the primary. The result says how it became a standby."""
 
+    def restart(
+        self,
+        progress: Progress,
+        nodes: frozenset[str] | None = None,
+        *,
+        rolling: bool = False,
+        outdated: Collection[str] = (),
+        note: EventCallback = ignore_event,
+    ) -> None:
+        """Restart these nodes, or all: in place, or one after the other with a switchover."""
+
     def await_streaming(self, nodes: frozenset[str], deadline: float) -> ClusterStatus:
         """Wait until these nodes stream from the primary; with durability sync, also until they are synchronous.
 
@@ -205,22 +192,42 @@ class Engine(Protocol):
             HaopError: a node cannot stream, or does not within `deadline` seconds.
         """
 
-    def role_on_disk(self, node: str) -> Role | None:
-        """Return the role in which a running or stopped node would start with its data; None if it has no data."""
-
-    @property
-    def guard_operations(self) -> "GuardOperations | None":
-        """The operations that the guard uses; None if the engine fails over by itself."""
-
-    def save_discarded_wal(self) -> str:
-        """Save the WAL that a rewind or a rebuild discarded. Returns what was saved, "" if there was none."""
-
     def await_replay(self, position: Lsn, *, held: bool = False) -> None:
         """Wait until every standby has replayed that position; one with paused or delayed replay only if `held`.
 
         Raises:
             DeadlineExceeded: a standby has not.
         """
+
+    def save_discarded_wal(self) -> str:
+        """Save the WAL that a rewind or a rebuild discarded. Returns what was saved, "" if there was none."""
+
+
+@runtime_checkable
+class Distributed(Replicating, Protocol):
+    """An engine over several hosts, which fails over by itself and has several operators."""
+
+    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
+        """Exclude haop commands on other machines from changing the cluster while the context is open.
+
+        Raises:
+            Refused: another command holds the lock.
+        """
+
+    def pause(self, *, on: bool, seconds: float | None = None) -> None:
+        """Pause or resume the engine's own automatic failover. With `seconds`, the pause ends by itself."""
+
+    def plan_host_changes(self) -> Move[Sequence[str], None]:
+        """Return the steps that changed hosts need before they get new files.
+
+        The plan lists those that interrupt clients.
+        """
+
+    def record_hosts(self, *, forget_silent: bool) -> None:
+        """Record the hosts of the deployment; `forget_silent` drops removed hosts that do not answer."""
+
+    def has_lost(self, node: str) -> bool:
+        """Return whether a node of unknown state takes no part in the cluster, so a restore can do without it."""
 
 
 @runtime_checkable
@@ -238,9 +245,6 @@ class Restorable(Protocol):
             The node and the path of the primary's previous data directory; None if the log of `node`, or a warning,
             names it.
         """
-
-    def has_lost(self, node: str) -> bool:
-        """Return whether a node of unknown state takes no part in the cluster, so a restore can do without it."""
 
 
 @runtime_checkable

@@ -33,7 +33,7 @@ def plan(cluster: Cluster, to: str | None, *, accept_loss: bool = False) -> Prom
             raise Refused(
                 f"{refusal_message(working)}; a failover only replaces a failed primary", hint=refusal_hint(working)
             )
-    return cluster.engine.failover(to, accept_loss=accept_loss).plan
+    return cluster.replication.failover(to, accept_loss=accept_loss).plan
 
 
 def execute(
@@ -54,7 +54,7 @@ def execute(
     """
     orphans.find(cluster)
     with audited(cluster.project, "failover") as outcome:
-        operation = cluster.engine.failover(to, accept_loss=accept_loss)
+        operation = cluster.replication.failover(to, accept_loss=accept_loss)
         if unconfirmed := sorted({*operation.plan.without} - {*without}):
             raise Refused(f"meanwhile {' and '.join(unconfirmed)} does not answer either", hint="repeat the command")
         with guard_hold.hold(cluster.project):
@@ -73,11 +73,11 @@ def _await_standbys(cluster: Cluster, except_for: set[str], note: EventCallback)
     for name in [node.name for node in cluster.engine.observe().standbys if node.name not in except_for]:
         seconds = max(1.0, started + _FOLLOW_SECONDS - SYSTEM_CLOCK.monotonic())
         try:
-            replay_hold = cluster.engine.await_streaming(frozenset({name}), seconds).replay_hold(name)
+            replay_hold = cluster.replication.await_streaming(frozenset({name}), seconds).replay_hold(name)
         except HaopError as error:
             note(f"is not streaming: {error.message}", name)
         else:
             note(f"is not streaming yet: {replay_hold}" if replay_hold else "is streaming", name)
     # A primary without standbys must stop waiting for the lost ones.
     with tolerated("commits may still wait for a lost standby"):
-        cluster.engine.await_streaming(frozenset(), _FOLLOW_SECONDS)
+        cluster.replication.await_streaming(frozenset(), _FOLLOW_SECONDS)

@@ -18,14 +18,14 @@ def plan_rejoin(cluster: Cluster, node: str) -> Rejoining:
         Refused: there is no such node, it is the primary, or it needs a rebuild.
         NoPrimary: there is no primary to follow.
     """
-    return cluster.engine.rejoin(cluster.require_node(node)).plan
+    return cluster.replication.rejoin(cluster.require_node(node)).plan
 
 
 def rejoin(cluster: Cluster, node: str, note: EventCallback) -> str:
     """Make the node a standby again, by a rewind if needed; return a text on how, and on any WAL saved from it."""
     with audited(cluster.project, "rejoin", node=node) as outcome:
-        decision = cluster.engine.rejoin(node).run(NO_PROGRESS, note)
-        outcome.detail = "; ".join(filter(None, (decision, cluster.engine.save_discarded_wal())))
+        decision = cluster.replication.rejoin(node).run(NO_PROGRESS, note)
+        outcome.detail = "; ".join(filter(None, (decision, cluster.replication.save_discarded_wal())))
     return outcome.detail
 
 
@@ -37,7 +37,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
         NoPrimary: there is no primary to clone.
     """
     cluster.runtime.check_image()
-    return cluster.engine.rebuild(cluster.require_node(node)).plan
+    return cluster.replication.rebuild(cluster.require_node(node)).plan
 
 
 def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | None = None) -> str:
@@ -54,6 +54,6 @@ def rebuild(cluster: Cluster, node: str, progress: Progress, *, seed: Seed | Non
     """
     with audited(cluster.project, "rebuild", node=node) as outcome:
         remarks = seed(cluster, node, progress) if seed else []
-        decision = cluster.engine.rebuild(node).run(progress, ignore_event)
-        outcome.detail = "; ".join(filter(None, (*remarks, decision, cluster.engine.save_discarded_wal())))
+        decision = cluster.replication.rebuild(node).run(progress, ignore_event)
+        outcome.detail = "; ".join(filter(None, (*remarks, decision, cluster.replication.save_discarded_wal())))
     return outcome.detail

@@ -51,7 +51,7 @@ def restart_node(cluster: Cluster, name: str, progress: Progress) -> None:
         audited(cluster.project, "restart", node=name),
         planned_stop(cluster, cancellable=False) as note,
     ):
-        cluster.engine.restart(progress, nodes, note=note)
+        cluster.replication.restart(progress, nodes, note=note)
 
 
 def restart_all(cluster: Cluster, progress: Progress) -> None:
@@ -61,7 +61,7 @@ def restart_all(cluster: Cluster, progress: Progress) -> None:
         audited(cluster.project, "restart") as outcome,
         planned_stop(cluster, cancellable=False) as note,
     ):
-        cluster.engine.restart(progress, note=note)
+        cluster.replication.restart(progress, note=note)
         outcome.detail = ", ".join(node.name for node in cluster.project.spec.nodes)
 
 
@@ -90,7 +90,7 @@ def rolling(
     with outage.watched(cluster, progress), audited(cluster.project, "restart --rolling") as outcome:
         changes = cluster.engine.pending(outdated)
         with _failing_after_first_restart(cluster), planned_stop(cluster) as note:
-            cluster.engine.restart(progress, only, rolling=True, outdated=outdated, note=note)
+            cluster.replication.restart(progress, only, rolling=True, outdated=outdated, note=note)
         primary = cluster.engine.observe().primary
         name = primary.name if primary else "no node"
         outcome.detail = "; ".join((*changes.summary(), f"{name} is primary"))

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from haop.core.cluster import Cluster
+from haop.core.engines.base import Distributed
 from haop.core.operations import declared, desired_configuration, restart, status, switchover, up
 from haop.core.project import intent, load
 from haop.errors import PrimaryChanged, Refused
@@ -42,7 +43,7 @@ def _prepare(cluster: Cluster, operator: Operator) -> tuple[Cluster, Sequence[st
     """
     before = desired_configuration.applied_project(cluster.project.root)
     if desired_configuration.needs_sql(before, cluster.project) and Cluster.of(before).engine.observe().primary:
-        if intent.read(cluster.project) or cluster.engine.plan_host_changes():  # these have questions of their own
+        if intent.read(cluster.project) or isinstance(cluster.engine, Distributed):  # `up` may ask about these
             raise Refused("a restart cannot apply these changes", hint=only_up("first apply them"))
         operator.remark("passwords, roles, databases or the durability have changed, so haop up runs first")
         up.up(cluster, operator)

@@ -6,6 +6,7 @@ from functools import partial
 
 from haop.core.cluster import Cluster, routes
 from haop.core.cluster.feature import features
+from haop.core.engines.base import Replicating
 from haop.core.operations import images
 from haop.core.project import claims
 from haop.core.project.audit import audited
@@ -46,7 +47,8 @@ def restart_sidecars(cluster: Cluster, names: Sequence[str], progress: Progress)
                 cluster.runtime.start(services[name])
                 wait_until(partial(works, name), deadline=60, pause=0.2, waiting_for=f"{name} to work again")
         _await_service(cluster, names)
-        engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them
+        if isinstance(engine, Replicating):
+            engine.await_streaming(frozenset(), _STREAMING_SECONDS)  # commits may wait for one of them
 
 
 def _await_service(cluster: Cluster, names: Sequence[str]) -> None:

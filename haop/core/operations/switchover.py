@@ -19,7 +19,7 @@ def plan(cluster: Cluster, to: str | None) -> Switch:
     if to:
         cluster.require_node(to)
     cluster.runtime.check_image()
-    chosen = cluster.engine.switchover(to).plan
+    chosen = cluster.replication.switchover(to).plan
     # Patroni lets such a node follow whichever is the primary when it returns; the guard would start it at once.
     if problem := status.obstacle(cluster, despite_stopped=not cluster.deployment.has_guard):
         raise NoPrimary(f"switchover not started: {problem.message}", hint=problem.hint)
@@ -39,7 +39,7 @@ def warnings_of_restart(cluster: Cluster) -> list[Finding]:
     There are none if the switchover is impossible, which the restart reports.
     """
     try:
-        chosen = cluster.engine.switchover(None).plan
+        chosen = cluster.replication.switchover(None).plan
     except HaopError:
         return []
     return warnings(cluster, chosen)
@@ -69,4 +69,4 @@ def execute(
     prepare_switchover(cluster, chosen.new, progress, force=force)
     watch = outage.Outage(cluster, progress, outage.stopped_routes(cluster)).ended_on_error(Refused)
     with watch, planned_stop(cluster, note, force=force) as wrapped_note:
-        return cluster.engine.switchover(chosen.new).run(progress, wrapped_note)
+        return cluster.replication.switchover(chosen.new).run(progress, wrapped_note)

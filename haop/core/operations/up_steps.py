@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from haop.core.cluster import Cluster, disks, orphans
 from haop.core.cluster.feature import Feature, features
-from haop.core.engines.base import Restorable, ignore_event
+from haop.core.engines.base import Distributed, Restorable, ignore_event
 from haop.core.operations import declared, placement, post_restore, render, sizing, status
 from haop.core.operations.apply import apply, record_applied
 from haop.core.operations.sidecar_restart import restart_sidecars
@@ -77,7 +77,7 @@ class _Up:
 
     def __init__(self, cluster: Cluster, progress: Progress, options: Options) -> None:
         self._cluster, self._progress, self._options = cluster, progress, options
-        self._host_changes = cluster.engine.plan_host_changes()
+        self._host_changes = cluster.engine.plan_host_changes() if isinstance(cluster.engine, Distributed) else None
         self._orphans = cluster.runtime.orphans() if self._host_changes else orphans.find(cluster)
         self._replaced: Replacement | None = None  # the post-restore tasks, if a command has replaced the data
         self._applies_folder = not cluster.project.is_applied
@@ -248,7 +248,8 @@ class _Up:
         if self._options.prune and self._orphans:
             orphans.remove(self._cluster, self._orphans, self._progress)
             outcome.detail = f"{outcome.detail}; removed {', '.join(self._orphans)}"
-        self._cluster.engine.record_hosts(forget_silent=self._options.prune)
+        if isinstance(self._cluster.engine, Distributed):
+            self._cluster.engine.record_hosts(forget_silent=self._options.prune)
 
     def _start_features(self) -> None:
         cluster, starting = self._cluster, self._features()

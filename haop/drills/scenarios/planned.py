@@ -45,7 +45,7 @@ class Switchover(Drill):
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
             planned_stop(stage.cluster, stage.note) as note,
         ):
-            stage.cluster.engine.switchover(None).run(NO_PROGRESS, note)
+            stage.cluster.replication.switchover(None).run(NO_PROGRESS, note)
 
 
 class RollingRestart(Drill):
@@ -68,7 +68,7 @@ class RollingRestart(Drill):
             guard_hold.hold(stage.cluster.project, f"drill {self.name}"),
             planned_stop(stage.cluster) as note,
         ):
-            stage.cluster.engine.restart(NO_PROGRESS, rolling=True, note=note)
+            stage.cluster.replication.restart(NO_PROGRESS, rolling=True, note=note)
 
 
 DRILLS = (Nothing(), Switchover(), RollingRestart())

@@ -52,7 +52,7 @@ def save_wal(cluster: Cluster, paired: Pairing, primary: Position) -> Divergence
         found = Divergence(commits=0, node=project.spec.nodes[0].name, is_partial=True)
     else:
         found = max(divergences, key=lambda each: (each.timeline, each.end), default=Divergence(commits=0))
-    engine.save_discarded_wal()
+    cluster.replication.save_discarded_wal()
     span = "-".join(str(Lsn(each)).replace("/", "_") for each in (found.begin, found.end))
     for folder in SALVAGE.path(project).glob(f"{found.node}-{found.timeline}-{span}-*"):
         found = replace(found, kept=f"{SALVAGE.in_project}/{folder.name}")

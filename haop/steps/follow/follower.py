@@ -74,7 +74,7 @@ def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, reb
             data_version.write(project)
         with tolerated("a promotion may fail to start the adopted service", HaopError, OSError):
             database_service.create(cluster, progress)
-        cluster.engine.save_discarded_wal()
+        cluster.replication.save_discarded_wal()
         render.remember_programs(project.whole)
     return status.observe(cluster)
 

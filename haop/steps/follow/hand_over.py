@@ -91,7 +91,7 @@ class HandOver:
                 self._await_stream(Lsn.parse(answer["lsn"]))
             if answer["primary"] and cluster.engine.observe().streams(name, from_elsewhere=True):
                 follower.engine_of(cluster).await_final_record(Lsn.parse(answer["lsn"]))
-                cluster.engine.await_replay(Lsn.parse(answer["lsn"]))
+                cluster.replication.await_replay(Lsn.parse(answer["lsn"]))
         return bool(answer["primary"])
 
     def _await_stream(self, position: Lsn) -> None:

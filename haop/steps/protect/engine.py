@@ -1,18 +1,17 @@
 """The engine of a protected container: it observes one server, and changes no role."""
 
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import suppress
 from dataclasses import replace
-from typing import NoReturn
 
 from haop.backup.config import Archive, archive_with_files
 from haop.core.accounts import Accounts
 from haop.core.engines.nodes import Nodes
 from haop.core.project import Project, Secrets
-from haop.errors import DeadlineExceeded, Refused
+from haop.errors import DeadlineExceeded
 from haop.model.config.container import NODE
 from haop.model.finding import Finding, Severity, not_examined
-from haop.model.hint import Hint, only_up
+from haop.model.hint import only_up
 from haop.model.server import Role
 from haop.model.service import Service, State
 from haop.model.settings import ARCHIVE, Restarts
@@ -120,9 +119,6 @@ class ObservingEngine(Nodes):
             return wait_until(is_settled, deadline=seconds, pause=0.3, waiting_for="the archive")
         return False
 
-    def await_streaming(self, nodes: frozenset[str], deadline: float) -> ClusterStatus:
-        return self.observe()
-
     def pending(self, outdated: Collection[str] = ()) -> Restarts:
         return Restarts(settings={}, outdated=tuple(outdated))
 
@@ -133,21 +129,3 @@ class ObservingEngine(Nodes):
         from haop.steps.protect import swap  # noqa: PLC0415 - see above
 
         swap.replace_data(self.runtime)
-
-    def has_lost(self, node: str) -> bool:
-        return False
-
-    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
-        return nullcontext()
-
-    def save_discarded_wal(self) -> str:
-        return ""
-
-    def _do_nothing(self, *_: object, **__: object) -> None:
-        pass
-
-    def _refuse(self, *_: object, **__: object) -> NoReturn:
-        raise Refused("that needs a cluster", hint=Hint("make one: haop adopt", "adopt"))
-
-    plan_host_changes = record_hosts = await_replay = _do_nothing
-    pause = restart = switchover = failover = rejoin = rebuild = _refuse

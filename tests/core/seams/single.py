@@ -1,17 +1,15 @@
 """The smallest engine: one server without failover. The other nodes stay unused."""
 
 from collections.abc import Mapping
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
-from typing import Any, NoReturn
 
 from haop.clients.postgres import observe
 from haop.clients.postgres.connection import connected
 from haop.core.accounts import Accounts
 from haop.core.project import Project, Secrets
 from haop.core.runtimes.base import Runtime
-from haop.errors import ConnectionFailed, Refused
+from haop.errors import ConnectionFailed
 from haop.model.config.sections import image_layout
 from haop.model.config.spec import node_image
 from haop.model.finding import Finding
@@ -62,12 +60,6 @@ class Single:
             return Unreachable(name=name, endpoint=place, service=service, reason=error.message)
         return Reachable(name=name, endpoint=place, service=service, server=server)
 
-    def plan_host_changes(self) -> None:
-        return None
-
-    def record_hosts(self, *, forget_silent: bool) -> None:
-        pass
-
     def converge(self, services: Mapping[str, Service], progress: Progress, **_: object) -> str:
         with progress.step("start the server"):
             for service in services.values():
@@ -89,12 +81,3 @@ class Single:
 
     def findings(self, *_: object) -> tuple[Finding, ...]:
         return ()
-
-    def cluster_lock(self, *_: object) -> AbstractContextManager[None]:
-        return nullcontext()
-
-    def _refuse(self, *_: Any, **__: Any) -> NoReturn:
-        raise Refused("this cluster has one server")
-
-    restart = switchover = failover = rejoin = rebuild = await_streaming = await_replay = save_discarded_wal = _refuse
-    pause = _refuse

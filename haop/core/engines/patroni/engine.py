@@ -40,7 +40,7 @@ _WITHOUT_ETCD = {"up", "down", "render", "move", "failover", "upgrade"}
 
 
 class PatroniEngine(PatroniNodes):
-    """An `Engine` that fails over by itself, with a quorum of etcd members."""
+    """A `Distributed` engine that fails over by itself, with a quorum of etcd members."""
 
     def check(self, services: Mapping[str, Service]) -> None:
         """Refuse a standby cluster, which has no primary of its own."""

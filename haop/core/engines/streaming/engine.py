@@ -1,7 +1,6 @@
 """`StreamingEngine`: implements the engine protocols by delegating to the modules of this package."""
 
 from collections.abc import Callable, Collection, Mapping
-from contextlib import AbstractContextManager, nullcontext
 
 from haop.core.engines import discarded_wal
 from haop.core.engines.base import EventCallback, Rejoining, ignore_event
@@ -22,7 +21,6 @@ from haop.core.engines.streaming.guard_actions import StreamingGuardOperations
 from haop.core.engines.streaming.members import Members, stop_cleanly
 from haop.core.engines.streaming.switchover import Switchover
 from haop.core.project import guard_hold, losses
-from haop.errors import Refused
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
 from haop.model.service import Service, State
@@ -34,26 +32,13 @@ from haop.system.waiting import WorkProbe
 
 
 class StreamingEngine(Members):
-    """An `Engine` that fences and promotes without a quorum, because its runtime controls every process."""
+    """A `Replicating` engine that fences and promotes without a quorum, because its runtime controls every process."""
 
     def check(self, services: Mapping[str, Service]) -> None:
         """Refuse nothing: this engine can apply every change of `haop.toml`."""
 
     def findings(self, status: ClusterStatus) -> tuple[Finding, ...]:
         return ()
-
-    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
-        """Return a context that locks nothing: the project's local lock is enough on one machine."""
-        return nullcontext()
-
-    def pause(self, *, on: bool, seconds: float | None = None) -> None:
-        raise Refused("streaming replication has no automatic failover of its own", hint="haop guard pause")
-
-    def plan_host_changes(self) -> None:
-        return None
-
-    def record_hosts(self, *, forget_silent: bool) -> None:
-        pass
 
     def converge(
         self,
@@ -116,9 +101,6 @@ class StreamingEngine(Members):
         The node keeps its old data until the clone is complete.
         """
         return Rebuild(self, node)
-
-    def has_lost(self, node: str) -> bool:
-        return False
 
     def activate_restored_data(self, node: str, primary: str) -> None:
         """Stop all nodes, mark `node` to start on its restored data, and mark the others for a rebuild.
