@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks.side import TABLE
 from benchmarks.survival.machine import BACKUPS, COMMAND_SECONDS, Machine
-from haop.backup.request import WRITABLE
+from haop.restore.nodes import WRITABLE
 from haop.system.waiting import wait_until
 from tests.journeys.owner import Shell
 

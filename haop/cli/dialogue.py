@@ -75,6 +75,9 @@ class Terminal:
         """Ask a question, and return whether the operator agrees. The default is no, also without a terminal."""
         return self.assumes_yes or (self.can_answer and _yes(question))
 
+    def prompt(self, question: str) -> str:
+        return prompt(question, default=None)
+
     def consent(self, plan: Sequence[str]) -> bool:
         if self.can_answer and not self.assumes_yes:
             self.tell(plan)

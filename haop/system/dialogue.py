@@ -45,6 +45,12 @@ class Operator(Progress, Protocol):
     def agrees(self, question: str) -> bool:
         """Ask a question whose default is yes, and return the answer."""
 
+    def allows(self, question: str) -> bool:
+        """Ask a question whose default is no, also without a terminal, and return the answer."""
+
+    def prompt(self, question: str) -> str:
+        """Ask a question without a default, and return the text that the operator types."""
+
     def consent(self, plan: Sequence[str]) -> bool:
         """Print planned restarts or removals, and return whether they may be done now."""
 

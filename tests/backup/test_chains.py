@@ -8,11 +8,11 @@ import pytest
 from haop.backup import commands as backup
 from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
-from haop.backup.restore import seed_standby
 from haop.backup.service import BackupService
 from haop.core.cluster import Cluster, sessions
 from haop.core.project import load
 from haop.errors import HaopError
+from haop.restore.standby import seed_standby
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import (

@@ -7,11 +7,11 @@ from contextlib import AbstractContextManager
 import pytest
 
 from haop.backup.choice import Target
-from haop.backup.request import WRITABLE
-from haop.backup.restore import ClusterRestore, plan
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.operations.up import up
+from haop.restore.cluster import ClusterRestore, plan
+from haop.restore.nodes import WRITABLE
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, restored_rows, take_backup, write

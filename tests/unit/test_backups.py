@@ -13,12 +13,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from haop.backup import from_backup, post_restore
+from haop.backup import post_restore
 from haop.backup.choice import Scan, Target, choose, find_route, wal_run
 from haop.backup.clock_steps import Crossing, candidates
 from haop.backup.commit import Commit, Histories
 from haop.backup.feature import assess
-from haop.backup.from_backup import Origin
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Lineage, Repository, active_lineages, parse, parse_health
 from haop.backup.service import BackupService
@@ -30,6 +29,7 @@ from haop.errors import HaopError, Refused
 from haop.model.finding import Severity
 from haop.model.lsn import Lsn
 from haop.model.service import State
+from haop.restore import concurrent_timelines
 
 NOW = datetime(2026, 12, 21, 12, tzinfo=UTC)
 SIZE = 2**24
@@ -445,10 +445,10 @@ def test_restore_fetches_the_wal_of_past_failovers_only_from_a_store_of_format_2
     wal = [*segments(1, range(4), form=form), *segments(1, [4, 5]), *segments(2, [4]), *segments(3, [4, 5])]
     found, service, store = parse(["format 3", *forks, *wal]), Mock(), Mock()
     service.scan.return_value = Scan()
-    origin = Origin(service, store, Mock())
-    origin._lineage = Lineage(name="original", repository=found)
-    recovery = Mock(repository=found, route=Mock(history=found.history, lsn=None), choice=Mock(end=Lsn(6 * SIZE)))
-    assert origin._concurrent_timelines(recovery) == ()
+    recovery = Mock(
+        service=service, repository=found, route=Mock(history=found.history, lsn=None), choice=Mock(end=Lsn(6 * SIZE))
+    )
+    assert concurrent_timelines.find(recovery, store.fetch, is_in_store=True) == ()
     assert (store.fetch.call_count, service.scan.call_count) == (fetches, 2 * fetches)
 
 
@@ -456,7 +456,7 @@ def test_zstd_that_another_cluster_wrote_after_its_fork_does_not_date_a_later_fo
     forks = [f"text wal/00000003.history {line}\t{Lsn(at * SIZE + 100)}\tpromoted" for line, at in ((1, 4), (2, 8))]
     wal = [*segments(1, range(5), form=".gz"), *segments(1, [6]), *segments(2, range(4, 9), form=".gz")]
     found = parse(["format 3", *forks, *wal, *segments(3, [8])])
-    assert [from_backup._is_after_format_2(found, fork) for fork in found.history.forks] == [False, False]
+    assert [concurrent_timelines._is_after_format_2(found, fork) for fork in found.history.forks] == [False, False]
 
 
 def test_hint_names_the_backup_service_that_has_ended(monkeypatch):

@@ -6,10 +6,11 @@ from functools import reduce
 
 import pytest
 
-from haop.backup import staging_cluster
 from haop.core.cluster import Cluster
 from haop.core.operations.init import InitOptions, write_project
 from haop.core.project import config_file, differences, load
+from haop.restore import copy
+from haop.restore.request import CopyRequest, Source
 from haop.steps.move import configuration, services
 from tests.releases import golden
 
@@ -186,7 +187,7 @@ def moved(old, **options):
 
 def copied(old):
     folder = old.root.with_name("new")
-    new = write_project(folder, staging_cluster._files(Cluster.of(old), folder, staging_cluster.Options(InitOptions())))
+    new = write_project(folder, copy._files(Cluster.of(old), folder, CopyRequest(source=Source(), folder=folder)))
     return new, differences.between(old, new, {})
 
 

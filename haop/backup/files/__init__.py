@@ -5,5 +5,5 @@
 - When: begin with `schedule`. The guard calls it; a cluster over several hosts has no guard, and a `timer` instead.
 - restic runs only in a temporary container. `jobs` starts it, `worker/` is its program, and `protocol` is between them.
 - A restore: `choice` finds the snapshots for a target, and `restore` their places on this machine.
-- For the operator: `commands`, `single_path` and `findings`.
+- For the operator: `commands` and `findings`.
 """

@@ -97,8 +97,8 @@ def up(
     from haop.core.operations import heal
 
     terminal = Terminal(yes)
-    request = restore_options.request(
-        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
+    source = restore_options.parse_source(
+        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, store_time=store_as_of
     )
     hint = Hint(
         "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore", "restore", "up"
@@ -127,14 +127,14 @@ def up(
         return
     if from_backup:
         from haop.addons.unreplicated import unlogged
-        from haop.backup.request import up_from_backup
         from haop.cli.output import restore
+        from haop.restore.nodes import up_from_backup
 
         if container := cluster.project.spec.container:
             question = f"This stops {container}, and moves any data that it has into a volume."
             terminal.confirm_name(question, cluster.project.spec.name)
         cluster, assessment = up_from_backup(
-            cluster, request, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune
+            cluster, source, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune
         )
         for finding in unlogged.warnings(cluster, "after a restore"):
             terminal.warn(finding.message)

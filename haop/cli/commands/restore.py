@@ -27,7 +27,6 @@ from haop.errors import Refused
 if TYPE_CHECKING:
     from haop.backup.choice import Target
     from haop.core.cluster import Cluster
-    from haop.restore.tables.selection import TableSelection
 
 TablesOption = Annotated[
     list[str] | None,
@@ -141,11 +140,31 @@ def restore(
       haop restore --from s3://backups/shop
       haop restore --from shop-recovery.env --production --yes
     """
+    from haop.cli.restore import partial as parts
+    from haop.restore.request import FileRequest, TableRequest, UndoRequest
+
     has_target = latest or {to_time, to_name, to_lsn, before} != {None}
     partial = bool(table or schema) or database is not None or username is not None
     restore_options.require_fitting(ctx.params)
     if undo is not None:
-        _undo(ctx, undo, table or [], database, with_others=with_other_commits, dry_run=dry_run, yes=yes)
+        from haop.backup.identifiers import parse_table_name
+
+        names = [*map(parse_table_name, table or [])]
+        commits = restore_options.parse_commits(undo)
+        parts.undo(
+            ctx,
+            UndoRequest(
+                commits=commits,
+                tables=names,
+                database=database,
+                with_other_commits=with_other_commits,
+                applies=False,
+                dry_run=dry_run,
+                is_former_spelling=True,
+            ),
+            yes=yes,
+            as_json=False,
+        )
         return
     if path is not None and (partial or production or accept_loss or source is not None):
         raise Refused("--path takes only a target, such as --latest", hint="leave out the other options")
@@ -157,8 +176,8 @@ def restore(
             raise Refused("--from restores the whole project", hint="restore single tables afterwards, without --from")
         if latest:  # it refuses a second target
             parse_target(to_time, to_name, to_lsn, before, latest=True)
-        request = restore_options.request(
-            to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
+        request = restore_options.parse_source(
+            to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, store_time=store_as_of
         )
         options = Options(
             backup=backup, postgres=postgres, image=image, is_production=production, with_files=not no_files
@@ -175,24 +194,31 @@ def restore(
     if path is not None:
         if not has_target:
             raise Refused("--path needs a target", hint="add --to-time TIME, --to-name NAME or --latest")
-        _restore_path(ctx, path, parse_target(to_time, to_name, to_lsn, before, latest=latest), dry_run=dry_run)
+        at = parse_target(to_time, to_name, to_lsn, before, latest=latest)
+        parts.file(
+            ctx, FileRequest(path=path, target=at, dry_run=dry_run, is_former_spelling=True), yes=yes, as_json=False
+        )
         return
     target = None
     if has_target or not table or yes or not Terminal().can_answer:
         listing = _listing_command(table or [], database)
         target = parse_target(to_time, to_name, to_lsn, before, latest=latest, listing=listing)
-    cluster = open_cluster(ctx, changing=None if dry_run or partial else "restore")
     if target and not partial:
+        cluster = open_cluster(ctx, changing=None if dry_run else "restore")
         _restore_cluster(cluster, target, keep_sequences, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
         return
-    from haop.cli.commit_choice import choose
-    from haop.restore.tables.selection import parse_selection
-
-    default, _ = cluster.project.spec.database_and_role(None, username)
-    selection = parse_selection(table or [], schema or [], database, default, username)
-    if not target:
-        target, selection = choose(cluster, selection)
-    _restore_tables(cluster, target, selection, accept_loss=accept_loss, dry_run=dry_run)
+    tables = TableRequest(
+        tables=table or [],
+        schemas=schema or [],
+        database=database,
+        role=username,
+        target=target,
+        accept_loss=accept_loss,
+        applies=False,
+        dry_run=dry_run,
+        is_former_spelling=True,
+    )
+    parts.table(ctx, tables, yes=yes, as_json=False)
 
 
 def copy(
@@ -237,22 +263,28 @@ def copy(
       haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
     from haop.addons.unreplicated import unlogged
-    from haop.backup import staging_cluster, vacuum
-    from haop.backup.request import start_staging_cluster
+    from haop.backup import vacuum
     from haop.cli.output import restore as results
-    from haop.core.operations.init import InitOptions
+    from haop.restore import copy as staging_cluster
+    from haop.restore.request import CopyRequest
 
-    request = restore_options.request(
-        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, yes=yes, store_time=store_as_of
+    request = restore_options.parse_source(
+        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, store_time=store_as_of
     )
     bindir = str(pg_bindir.resolve()) if pg_bindir else None
-    options = staging_cluster.Options(
-        InitOptions(name=name, first_port=first_port, postgres=postgres, bindir=bindir), image
+    wanted = CopyRequest(
+        source=request,
+        folder=folder(ctx) / directory,
+        offsite=offsite,
+        name=name,
+        first_port=first_port,
+        postgres=postgres,
+        bindir=bindir,
+        image=image,
     )
-    where = folder(ctx) / directory
     source = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
-    cluster, recovery = staging_cluster.create(source, where, options, request, Terminal(), offsite=offsite)
-    assessment = start_staging_cluster(source, cluster, Terminal())
+    cluster, recovery = staging_cluster.create(source, wanted, Terminal(yes))
+    assessment = staging_cluster.start(source, cluster, Terminal())
     vacuum.rebuild_visibility_maps(cluster, Terminal())
     _warn([finding.message for finding in unlogged.warnings(cluster, "in the copy")])
     if servers := staging_cluster.foreign_servers(cluster):
@@ -277,82 +309,19 @@ def _restore_cluster(
     cluster: "Cluster", target: "Target", keep_sequences: bool | None, *, accept_loss: bool, dry_run: bool, yes: bool
 ) -> None:
     from haop.addons.unreplicated import unlogged
-    from haop.backup import request, restore
     from haop.cli.output import restore as results
+    from haop.restore import cluster as restore
 
     plan = restore.plan(cluster, target, Terminal(), accept_loss=accept_loss)
     shown = _warn(plan.recovery.remarks)
     _warn([finding.message for finding in unlogged.warnings(cluster, "after a restore")])
-    plan = request.with_sequences(cluster, plan, Terminal(yes or dry_run), keep=keep_sequences)
+    plan = restore.with_sequences(cluster, plan, Terminal(yes or dry_run), keep=keep_sequences)
     if dry_run:
         show(f"plan: {plan}")
         return
-    assessment, old_data = request.restore_cluster(cluster, plan, Terminal(yes))
+    assessment, old_data = restore.restore_cluster(cluster, plan, Terminal(yes))
     show(results.recovered(plan.recovery, shown=shown))
     show(results.replaced(cluster, assessment, old_data))
-
-
-def _restore_path(ctx: typer.Context, path: str, target: "Target", *, dry_run: bool) -> None:
-    from haop.backup.files import single_path
-    from haop.model.text import one_line
-
-    with single_path.plan(open_cluster(ctx), path, folder(ctx), target, Terminal()) as planned:
-        show(one_line(f"plan: restore {planned}" if dry_run else f"restored {planned} as {planned.run(Terminal())}"))
-    for remark in planned.chosen.remarks():
-        Terminal().remark(f"note: {remark}")
-
-
-def _restore_tables(
-    cluster: "Cluster", target: "Target", selection: "TableSelection", *, accept_loss: bool, dry_run: bool
-) -> None:
-    from haop.backup.recovery import Recovery
-    from haop.cli.output import restore as results
-    from haop.restore.tables import restore as tables
-
-    tables.destination(cluster, selection)
-    recovery = Recovery.plan_temporary(cluster, target, Terminal(), accept_loss=accept_loss)
-    shown = _warn(recovery.remarks)
-    if dry_run:
-        show(results.tables_plan(cluster.project.spec, selection, recovery))
-        return
-    restored = tables.execute(cluster, recovery, selection, Terminal())
-    show(results.tables(cluster.project.spec, selection, restored))
-    show(results.recovered(recovery, shown=shown))
-    show(results.next_step(cluster.project, selection, restored))
-
-
-def _undo(
-    ctx: typer.Context,
-    commits: str,
-    tables: Sequence[str],
-    database: str | None,
-    *,
-    with_others: bool,
-    dry_run: bool,
-    yes: bool,
-) -> None:
-    from haop.backup.identifiers import parse_table_name
-    from haop.cli.output import undo as results
-    from haop.restore.rows import restore as undo
-    from haop.restore.rows.scope import Request
-
-    names = [*map(parse_table_name, tables)]
-    request = Request(commits=restore_options.parse_commits(commits), tables=names, database=database)
-    cluster, terminal = open_cluster(ctx), Terminal()
-    plan = undo.plan(cluster, request, terminal)
-    if plan.scope.other_commits:
-        if not (with_others or dry_run) and (yes or not terminal.can_answer):
-            raise results.without_consent(plan.scope)
-        terminal.warn(results.other_commits(plan.scope))
-    shown = _warn([*results.repairs(plan.scope), *plan.remarks])
-    if dry_run:
-        show(results.dry_run(plan))
-        return
-    if plan.scope.other_commits and not with_others:
-        terminal.confirm("Undo the other commits too?")
-    prepared = undo.execute(cluster, plan, terminal)
-    _warn([remark for remark in plan.remarks if remark not in shown])
-    show(results.prepared(cluster.project, plan.scope, prepared))
 
 
 def _warn(remarks: Sequence[str]) -> Sequence[str]:

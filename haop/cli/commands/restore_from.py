@@ -8,7 +8,6 @@ from pathlib import Path
 import typer
 
 from haop.addons.unreplicated import unlogged
-from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
 from haop.cli.commands import store_options
 from haop.cli.dialogue import Terminal
@@ -22,6 +21,7 @@ from haop.errors import Refused
 from haop.restore.machine import command, files, plan, stored, whole_application
 from haop.restore.machine.files import FileRestore
 from haop.restore.machine.whole_application import ApplicationStart
+from haop.restore.request import Source
 from haop.system.tolerance import tolerated
 
 _REHEARSAL = "until you confirm that it replaces production, it sends no heartbeat, and deletes nothing in the store"
@@ -34,7 +34,7 @@ _ASK_START = "Start the application at the end? It may send real mail, run its j
 
 
 def from_store(
-    ctx: typer.Context, source: str, request: Request, options: plan.Options, *, dry_run: bool, yes: bool
+    ctx: typer.Context, source: str, request: Source, options: plan.Options, *, dry_run: bool, yes: bool
 ) -> None:
     """Show what the store has, ask, and restore the project in the working folder."""
     start, terminal = folder(ctx).resolve(), Terminal(yes)

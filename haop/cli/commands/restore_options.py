@@ -1,22 +1,19 @@
 """The recovery target options of `restore`, `up --from-backup` and `copy`."""
 
-from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from haop.cli import values
-from haop.cli.dialogue import Terminal, prompt
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Mapping
     from datetime import datetime
 
     from haop.backup.choice import Target
     from haop.backup.commit import CommitRange
-    from haop.backup.from_backup import Request
-    from haop.backup.repository import Lineage
+    from haop.restore.request import Source
 
 _TIME_HELP = 'As "2026-01-31 12:00", "yesterday 14:00" or "10 minutes ago"; default zone: this machine\'s.'
 _NAME_HELP = "Name of a restore point (the newest with that name) or of a backup."
@@ -104,7 +101,7 @@ def parse_store_time(text: str | None) -> "datetime | None":
     return None if text is None else values.moment("--store-as-of", text)
 
 
-def request(
+def parse_source(
     time: str | None,
     name: str | None,
     lsn: str | None,
@@ -112,45 +109,11 @@ def request(
     lineage: str | None,
     *,
     accept_loss: bool,
-    yes: bool,
-    store_time: str | None = None,
-) -> "Request":
-    """Return the restore request for a new cluster; without a target, the latest state."""
-    from haop.backup.from_backup import Request
+    store_time: str | None,
+    latest: bool = False,
+) -> "Source":
+    """Return what these options ask to restore into a cluster without data; without a target, the latest state."""
+    from haop.restore.request import Source
 
-    target = parse_target(time, name, lsn, before, latest={time, name, lsn, before} == {None})
-    return Request(
-        target=target,
-        accept_loss=accept_loss,
-        lineage=lineage,
-        store_time=parse_store_time(store_time),
-        ask=partial(_ask_lineage, yes=yes),
-        confirm=partial(_confirm, yes=yes),
-    )
-
-
-def _confirm(warning: str, *, yes: bool) -> bool:
-    terminal = Terminal(yes)
-    terminal.warn(warning)
-    return terminal.allows("Restore until that commit?")
-
-
-def _ask_lineage(lineages: "Sequence[Lineage]", *, yes: bool) -> "Lineage":
-    """Ask which lineage of backups to restore; refuse with --yes.
-
-    There is no default: the last commit may be production's, or a stray write on a machine that has returned.
-    """
-    terminal = Terminal()
-    terminal.caution(f"{len(lineages)} clusters have written to these backups:")
-    for lineage in lineages:
-        terminal.remark(f"  {lineage}")
-    terminal.remark("choose the one that the application used: the latest commit may be a stray write on another")
-    by_name = {lineage.name: lineage for lineage in lineages}
-    if yes or not terminal.can_answer:
-        raise Refused(
-            "which lineage is to be restored?", hint=f"repeat the command with --line {' or --line '.join(by_name)}"
-        )
-    typed = prompt("Restore which lineage", default=None)
-    if typed not in by_name:
-        raise Refused(f"there is no lineage {typed!r}; nothing was changed", hint=f"lineages: {', '.join(by_name)}")
-    return by_name[typed]
+    target = parse_target(time, name, lsn, before, latest=latest or {time, name, lsn, before} == {None})
+    return Source(target=target, accept_loss=accept_loss, lineage=lineage, store_time=parse_store_time(store_time))

@@ -199,7 +199,7 @@ def rebuild(
     if cluster.project.spec.follows:
         from haop.steps.follow.request import plan_rebuild, rebuild
     else:
-        from haop.backup.request import plan_rebuild, rebuild
+        from haop.restore.standby import plan_rebuild, rebuild
     plan, decision, terminal = plan_rebuild(cluster, node, with_backup=from_backup), None, Terminal(yes)
     if reads := not (accept_loss or cluster.project.spec.follows) and damage.has_data(cluster, node):
         plan += "; first read all tables of the primary to find damage (--accept-loss skips that)"

@@ -13,7 +13,7 @@ from typing import TypeAlias
 
 from haop.clients.postgres.connection import BoundedConnection
 from haop.core.accounts import Accounts
-from haop.core.engines.base import Distributed, Engine, Replicating
+from haop.core.engines.base import Distributed, Engine, Replicating, Restorable
 from haop.core.project import CONFIG, ENV, Edit, Project, Secrets, loading
 from haop.core.runtimes.base import Runtime
 from haop.errors import BadConfiguration, Refused
@@ -141,6 +141,13 @@ class Cluster:
             certify=partial(_certificate, self.project.tls),
         )
         return replace(spec.all_sidecars[name].service(context), name=name)
+
+    def restorable(self) -> Restorable:
+        """Return the replication engine; raise `Refused` if it cannot start from restored data."""
+        if not isinstance(self.engine, Restorable):
+            hint = Hint("restore a table: haop restore --table", "restore")
+            raise Refused("this engine cannot begin with restored data", hint=hint)
+        return self.engine
 
     def connected(self, node: str) -> AbstractContextManager[BoundedConnection]:
         """Open a superuser session on a node, as a context.

@@ -11,10 +11,8 @@ from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
 from haop.backup.config import Offsite
-from haop.backup.from_backup import Request
 from haop.backup.records import STORED_FILE
 from haop.backup.recovery import Recovery
-from haop.backup.request import up_from_backup
 from haop.backup.service import OffsiteStore, started
 from haop.backup.store import recovery_file
 from haop.core.cluster import Cluster, command_lock
@@ -30,6 +28,8 @@ from haop.restore.machine import new_cluster, plan
 from haop.restore.machine.plan import Options, Plan
 from haop.restore.machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
+from haop.restore.nodes import up_from_backup
+from haop.restore.request import Source
 from haop.steps.protect import swap
 from haop.steps.protect.records import ORIGIN
 from haop.steps.protect.runtime import ContainerRuntime
@@ -100,7 +100,7 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
 def run(
     root: Path,
     stored: StoredProject,
-    request: Request,
+    source: Source,
     options: Options,
     operator: Operator,
     *,
@@ -130,13 +130,13 @@ def run(
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             _create_protected_container(cluster, operator)
-            lineage = stored.lineage.name if stored.is_chosen else request.lineage
-            request = replace(request, lineage=lineage, is_for_store=True)
+            lineage = stored.lineage.name if stored.is_chosen else source.lineage
+            source = replace(source, lineage=lineage)
             is_same = begun.digest == applied.digest(stored.files)
             fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged if is_same else None
             start = partial(start_application, begun) if start_application else None
             cluster, assessment = up_from_backup(
-                cluster, request, operator, report, prune=False, fit=fit, start_application=start
+                cluster, source, operator, report, prune=False, is_for_store=True, fit=fit, start_application=start
             )
     if begun.is_new_cluster:
         return Restored(cluster, assessment, _about_new_cluster(cluster), begun)

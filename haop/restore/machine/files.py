@@ -17,7 +17,6 @@ from haop.backup.files.choice import Choice
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.restore import Place
-from haop.backup.from_backup import Request
 from haop.backup.recovery import Recovery
 from haop.backup.service import as_of
 from haop.backup.store.client import StoreClient
@@ -31,6 +30,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.model.text import one_line, size
 from haop.restore.machine.stored import StoredProject
+from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
 from haop.system.progress import Progress
@@ -132,23 +132,23 @@ class FileRestore:
             restore.run(stored.repository, chosen, stored.manifest, self.places, operator, only_additions=True)
 
 
-def find(stored: StoredProject, request: Request, operator: Operator) -> StoredFiles | None:
+def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFiles | None:
     """Choose the snapshot; None if the project has not backed up its files. Refuses snapshots that cannot be read."""
     spec, access, lineage = stored.spec, stored.access, stored.lineage
     if spec and not archive_with_files(spec.sidecars):
         return None
-    store = jobs.store_of(access.offsite, access.variables, request.store_time)
+    store = jobs.store_of(access.offsite, access.variables, source.store_time)
     repository = FileRepository(cluster=spec.name if spec else "haop", cluster_id="restore", store=store)
     try:
-        if not (spec or StoreClient(access).run(*as_of(request.store_time), "has_files").strip()):
+        if not (spec or StoreClient(access).run(*as_of(source.store_time), "has_files").strip()):
             return None
         cluster_id = env_file.values(stored.text(ENV)).get(ID_KEY)
-        listing = restore.list_snapshots(repository, request.target.time, operator)
+        listing = restore.list_snapshots(repository, source.target.time, operator)
         if snapshots := choice.of_cluster(listing.snapshots, cluster_id, lineage.restored_at):
             end = lineage.last_write or SYSTEM_CLOCK.now()
-            chosen = choice.for_target(snapshots, request.target, lineage.repository, end)
+            chosen = choice.for_target(snapshots, source.target, lineage.repository, end)
             manifest = restore.read_manifest(repository, listing, chosen.snapshot, operator)
-            return StoredFiles(repository, chosen, manifest, is_latest=request.target == Target())
+            return StoredFiles(repository, chosen, manifest, is_latest=source.target == Target())
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
     raise Refused("the store has no snapshot of the application's files", hint=_WAYS_OUT)

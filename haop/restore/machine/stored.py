@@ -1,12 +1,10 @@
 """Reads what an offsite store has of a lost project: its lines of backups, and its configuration."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import PurePosixPath
 
 from haop.backup import choice, repository
-from haop.backup.from_backup import Request
 from haop.backup.repository import Lineage
 from haop.backup.service import as_of
 from haop.backup.store.access import StoreAccess
@@ -16,8 +14,10 @@ from haop.core.project import CONFIG, ENV, applied
 from haop.errors import HaopError, Refused
 from haop.model.config.spec import ClusterSpec
 from haop.model.config.table import SpecError
+from haop.restore import lineage as lineages
+from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import Progress
+from haop.system.dialogue import Operator
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,7 +26,7 @@ class StoredProject:
 
     access: StoreAccess
     lineage: Lineage
-    is_chosen: bool  # by the operator; else it is the only line that may be production's
+    is_chosen: bool  # in answer to a question, which is not to be asked again
     target: str  # in words
     files: applied.Files = field(repr=False)  # none if the line has no configuration for its backups
 
@@ -39,7 +39,7 @@ class StoredProject:
         return parse_spec(self.text(CONFIG)) if self.files else None
 
 
-def read(access: StoreAccess, request: Request, progress: Progress) -> StoredProject:
+def read(access: StoreAccess, source: Source, operator: Operator) -> StoredProject:
     """Choose the store's line, check that it has the target, and read its configuration. Changes nothing.
 
     Raises:
@@ -48,38 +48,29 @@ def read(access: StoreAccess, request: Request, progress: Progress) -> StoredPro
 
     def run(*arguments: str) -> str:
         try:
-            return StoreClient(access).run(*as_of(request.store_time), *arguments)
+            return StoreClient(access).run(*as_of(source.store_time), *arguments)
         except HaopError as error:
             raise Refused(error.message, hint=error.hint) from error
 
-    with progress.step(f"list {access.url}"):
+    with operator.step(f"list {access.url}"):
         found = repository.parse_lineages(run("list").splitlines())
     if not found:
         raise Refused(f"{access.url} has no backups", hint="check the URL: it must end with the project's own folder")
-    lineage, is_chosen = _choose(found, request)
+    candidates = repository.active_lineages(found)
+    lineage = lineages.choose(found, source.lineage, operator, candidates=candidates)
     try:
-        route = choice.find_route(lineage.repository, request.target, SYSTEM_CLOCK.now())
+        route = choice.find_route(lineage.repository, source.target, SYSTEM_CLOCK.now())
     except Refused as error:  # its hint names commands that need a project
         error.hint = "; ".join(_contents(each) for each in found)
         raise
     if not any(choice.wal_run(lineage.repository, route.history, each.start).segments for each in route.backups):
         problem = f"cannot restore {route.title}: the lineage {lineage.name} lacks its WAL"
         raise Refused(problem, hint="; ".join(_contents(each) for each in found))
-    with progress.step("read the configuration"):
+    with operator.step("read the configuration"):
         versions = (_unpack(run("configuration", lineage.name, str(skipped))) for skipped in count())
         files = next(each for each in versions if not _is_of_other_version(each, lineage))
+    is_chosen = not source.lineage and len(candidates) > 1
     return StoredProject(access=access, lineage=lineage, is_chosen=is_chosen, target=route.title, files=files)
-
-
-def _choose(found: Sequence[Lineage], request: Request) -> tuple[Lineage, bool]:
-    if not request.lineage:
-        possible = repository.active_lineages(found)
-        return (request.ask(possible), True) if len(possible) > 1 else (possible[0], False)
-    if request.lineage.startswith("timeline-"):  # within the first line; the recovery checks it
-        return found[0], False
-    if not (named := next((each for each in found if each.name == request.lineage), None)):
-        raise Refused(f"there is no lineage '{request.lineage}'", hint=". ".join(map(str, found)))
-    return named, True
 
 
 def _contents(lineage: Lineage) -> str:

@@ -12,7 +12,6 @@ from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application, deployed_override
-from haop.backup.request import WRITABLE
 from haop.core.cluster import Cluster
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
@@ -23,6 +22,7 @@ from haop.restore.machine.files import FileRestore
 from haop.restore.machine.plan import Options, Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
+from haop.restore.nodes import WRITABLE
 from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
 

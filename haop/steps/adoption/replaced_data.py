@@ -3,7 +3,6 @@
 from haop.application import database_service
 from haop.backup import repository
 from haop.backup.config import Archive
-from haop.backup.restore import restorable
 from haop.backup.service import BackupService
 from haop.core.cluster import Cluster, adopted_volume
 from haop.core.engines.base import ignore_event
@@ -68,7 +67,7 @@ def use_files(cluster: Cluster, node: str, progress: Progress) -> tuple[status.A
                     cluster.engine.stop(name)
             kept = adopted_volume.run(cluster, others[0], "set-aside") if others else ""
             replacement.begin(cluster.project, "adopt --use-files", are_older=True, is_other_cluster=True)
-            restorable(cluster).activate_restored_data(node, node)
+            cluster.restorable().activate_restored_data(node, node)
         assessment = _start(cluster, progress)
     return assessment, f"docker exec {spec.name}-{others[0]}-1 rm -rf {kept}" if kept else None
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from haop.backup.request import WRITABLE
 from haop.core.project import toml_text
+from haop.restore.nodes import WRITABLE
 from tests import support
 from tests.restore.machine.machines import lost_stack, restore
 

@@ -112,16 +112,16 @@ def _hold(cluster: Cluster, endpoint: Endpoint, database: str, sessions: ExitSta
     with ExitStack() as stack:
         link = stack.enter_context(_session(cluster, endpoint, database))
         link.execute("BEGIN")
-        link.execute(query("backup/hold_sequences"))
-        link.execute(query("backup/sequence_position"))
-        rows = link.execute(query("backup/sequences")).fetchall()
+        link.execute(query("restore/hold_sequences"))
+        link.execute(query("restore/sequence_position"))
+        rows = link.execute(query("restore/sequences")).fetchall()
         sessions.enter_context(stack.pop_all())
     return [f"{oid}:{name}:{last}" for oid, name, last in rows]
 
 
 def _job(cluster: Cluster, former: Mapping[str, Sequence[str]]) -> Job:
-    position, sequences = query("backup/sequence_position").rstrip(), query("backup/sequences").rstrip()
-    arguments = [query("backup/keep_sequences").format(position=position, sequences=sequences)]
+    position, sequences = query("restore/sequence_position").rstrip(), query("restore/sequences").rstrip()
+    arguments = [query("restore/keep_sequences").format(position=position, sequences=sequences)]
     for database, found in former.items():
         arguments.append(f"x{database.encode().hex()}")
         arguments += (" ".join(found[at : at + _PER_ARGUMENT]) for at in range(0, len(found), _PER_ARGUMENT))

@@ -1,4 +1,4 @@
-"""`haop restore` of the whole cluster, which keeps the current data, and `haop rebuild --from-backup`."""
+"""Takes a cluster that has data back to an earlier state, and keeps its present data."""
 
 import shlex
 from contextlib import ExitStack
@@ -6,26 +6,25 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from haop.backup import repository, sequences
-from haop.backup.choice import Target, find_route
+from haop.backup import repository
+from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
-from haop.clients.postgres import replication
-from haop.clients.postgres.connection import connected
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import prepare_replacement
-from haop.core.engines.base import Distributed, Restorable
+from haop.core.engines.base import Distributed
 from haop.core.engines.nodes import observe_after_stall
 from haop.core.operations import declared, outage, status, up, up_steps
 from haop.core.project import guard_hold
 from haop.core.project.audit import audited
 from haop.core.state.records import pairing, replacement
 from haop.errors import HaopError, NoPrimary, Refused
-from haop.model.config import limits
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
+from haop.restore import sequences
 from haop.system.clock import SYSTEM_CLOCK
+from haop.system.dialogue import Operator, on_interrupt
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
 
@@ -112,6 +111,41 @@ def node_to_restore(service: BackupService, primary: str) -> str:
     return here[0] if here and primary not in here else primary
 
 
+def with_sequences(cluster: Cluster, plan: Plan, operator: Operator, *, keep: bool | None) -> Plan:
+    """Return the plan with the choice whether the sequences keep their highest values; warn if they go back.
+
+    Without a choice in `keep`, a person at a terminal is asked; a script gets the sequences of the target.
+    """
+    if keep is False:
+        return plan
+    found = sequences.survey(cluster, is_required=bool(keep))
+    if found.problem:
+        operator.warn(
+            f"the present sequences cannot be read ({found.problem}): {sequences.REISSUED}", sequences.SKIP_AHEAD
+        )
+    if not found.databases:
+        return plan
+    if keep is None and operator.can_answer and not operator.assumes_yes:
+        operator.announce(f"If the sequences go back too, {sequences.REISSUED}.")
+        keep = operator.agrees("Keep each sequence at its highest value?")
+    elif keep is None:
+        operator.warn(f"the sequences go back too: {sequences.REISSUED}", "to prevent that, add --keep-sequences")
+    return replace(plan, keeps_sequences=bool(keep))
+
+
+def restore_cluster(cluster: Cluster, plan: Plan, operator: Operator) -> tuple[status.Assessment, str | None]:
+    """Ask for confirmation, then replace the cluster's data with a restore.
+
+    Returns the cluster's status, and a line that says where the old data are.
+    """
+    if not operator.assumes_yes:
+        operator.remark(f"{str(plan)[0].upper()}{str(plan)[1:]}.")
+        operator.confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
+    restoring = ClusterRestore(cluster, plan)
+    with on_interrupt(operator.caution, lambda: restoring.interrupted):
+        return restoring.run(operator, operator.consent), restoring.old_data
+
+
 class ClusterRestore:
     """One restore of the whole cluster."""
 
@@ -159,7 +193,7 @@ class ClusterRestore:
                     with progress.step(f"stop {stopped} data are kept until the new ones are complete"):
                         self._replacing_since = SYSTEM_CLOCK.now()
                         replacement.begin(cluster.project, "restore", are_older=True)
-                        self._old = restorable(cluster).activate_restored_data(node, primary)
+                        self._old = cluster.restorable().activate_restored_data(node, primary)
                         self._placed = True
                 # The history file has the time at which the recovery ended, but the old data were in use until now.
                 # The disk may be full.
@@ -215,44 +249,3 @@ class _Outage(outage.Outage):
             return f"{super().result()}; check whether it has the restored data"  # any start there may begin a timeline
         is_restored = primary.server.timeline > self._highest_timeline
         return f"{super().result()}, with {'the restored data' if is_restored else 'the data that it had'}"
-
-
-def restorable(cluster: Cluster) -> Restorable:
-    """Return the cluster's replication engine; raise `Refused` if it cannot start from restored data."""
-    if not isinstance(cluster.engine, Restorable):
-        raise Refused(
-            "this engine cannot begin with restored data", hint=Hint("restore a table: haop restore --table", "restore")
-        )
-    return cluster.engine
-
-
-def plan_seed(cluster: Cluster) -> str:
-    """Return the sentence for the plan of `haop rebuild --from-backup` that names the backup to use.
-
-    Raises:
-        Refused: no backup can be restored.
-    """
-    if cluster.project.spec.hosts:
-        raise Refused(limits.SEED.reason, hint=limits.SEED.instead)
-    newest = find_route(BackupService.of(cluster).read(), Target(), SYSTEM_CLOCK.now()).backups[0]
-    return f"the copy is that of backup {newest.id}, and the primary sends only what is newer"
-
-
-def seed_standby(cluster: Cluster, node: str, progress: Progress) -> list[str]:
-    """Restore a backup next to a standby's data directory, to be used in place of a clone; return warnings.
-
-    If the restore fails, that is a warning, and the node clones the primary.
-    """
-    if not (primary := cluster.engine.observe().primary):
-        raise NoPrimary("no primary", hint="haop status")
-    # The recovery ends with the last commit, and the primary must still have the WAL after that.
-    with connected(primary.endpoint, cluster.accounts.admin) as link:
-        replication.write_token(link, "rebuild")
-    try:
-        recovery = Recovery.plan_for_running(cluster, Target(), progress)
-        with progress.step(f"copy backup {recovery.choice.backup.id} to {node}") as say:
-            for _ in recovery.run(say, "standby", node=node):
-                pass
-    except HaopError as error:
-        return [f"copied the primary, not a backup ({error.message})"]
-    return recovery.warnings

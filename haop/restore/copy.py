@@ -6,30 +6,33 @@ Its `haop.toml` and `.env` never name the repository, the store or a notificatio
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
 from haop.backup import folder as repository_folder
 from haop.backup.config import Archive, Offsite
-from haop.backup.from_backup import Origin, Request, note_of_new_cluster
 from haop.backup.records import FETCHED_BACKUPS
 from haop.backup.recovery import Recovery
-from haop.backup.restore import restorable
 from haop.backup.service import BackupService, OffsiteStore
 from haop.clients.postgres.connection import connected, query
 from haop.core.cluster import Cluster
-from haop.core.operations import down, init, placement, render
+from haop.core.operations import down, init, placement, render, up
 from haop.core.operations.apply import apply
 from haop.core.operations.init import InitOptions
-from haop.core.project import CONFIG, ENV, env_file, rendering, toml_text
+from haop.core.operations.status import Assessment
+from haop.core.project import CONFIG, ENV, differences, env_file, locks, rendering, toml_text
 from haop.core.state.records.runtimes import SERVICE_SECRETS
 from haop.errors import Refused
 from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
+from haop.restore.nodes import note_of_new_cluster
+from haop.restore.origin import Origin
+from haop.restore.request import CopyRequest
 from haop.system.clock import SYSTEM_CLOCK
-from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.dialogue import Operator
+from haop.system.progress import NO_PROGRESS
 from haop.system.tolerance import tolerated
 
 _ROLES = ("REPLICATION_USER", "REWIND_USER", "MONITOR_USER")  # their production passwords must not stay in staging
@@ -40,58 +43,47 @@ _SETTINGS = """
     )"""
 
 
-@dataclass(frozen=True, slots=True)
-class Options:
-    """The operator's choices for a staging cluster; by default it has the source's binaries or image."""
-
-    init: InitOptions  # its name and first port; its major version and programs
-    image: str | None = None
-
-
-def create(
-    source: Cluster, folder: Path, options: Options, request: Request, progress: Progress, *, offsite: bool
-) -> tuple[Cluster, Recovery]:
+def create(source: Cluster, request: CopyRequest, progress: Operator) -> tuple[Cluster, Recovery]:
     """Create the project of a staging cluster, and restore the source's backups onto its first node.
-
-    `haop up` then starts the cluster.
-
-    Args:
-        source: the cluster whose backups are read.
-        folder: the new project's folder; empty or missing.
-        options: the new cluster's name, first port and programs.
-        request: what to restore.
-        progress: reports each step.
-        offsite: read the store, even if the repository is on this machine.
 
     Raises:
         HaopError: the restore failed or was refused; the new project is removed.
     """
     archive = BackupService.of(source, running=False).archive
-    offsite = offsite or request.store_time is not None
+    offsite = request.offsite or request.source.store_time is not None
     if offsite or not repository_folder.has_backups(Path(archive.repository)):
         if Offsite.name not in source.project.spec.sidecars and not offsite:
             hint = "copy that folder to this machine, or add an [offsite] store"
             raise Refused(f"this machine has no backups in {archive.repository}", hint=hint)
-        OffsiteStore.of(source, request.store_time)
+        OffsiteStore.of(source, request.source.store_time)
         offsite = True
-    with _new_project(source, folder, options) as cluster:
+    with _new_project(source, request) as cluster:
         node = cluster.project.spec.nodes[0].name
         try:
             cluster.runtime.check(cluster.settings())
         except Refused as error:  # its hint would name a haop.toml that is about to be deleted
             raise Refused(error.message, hint="choose other ports with --first-port, or another --name") from error
         reading = (
-            _from_store(source, cluster, request.store_time, progress)
+            _from_store(source, cluster, request.source.store_time, progress)
             if offsite
             else _from_repository(source, cluster, progress)
         )
         with reading as origin:
-            recovery = origin.recovery(request)
+            recovery = origin.recovery(request.source)
             recovery.stage(node, progress, "separate", note_of_new_cluster(recovery, is_copy=True))
-        restorable(cluster).activate_restored_data(node, node)
+        cluster.restorable().activate_restored_data(node, node)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
     return cluster, recovery
+
+
+def start(source: Cluster, cluster: Cluster, operator: Operator) -> Assessment:
+    """Tell the operator how a new staging cluster differs from its source, and start it."""
+    operator.remark(f"the copy differs from {source.project.root}:")
+    for difference in differences.between(source.project, cluster.project, {}):
+        operator.remark(f"  {difference}")
+    with locks.hold_project(cluster.project, "copy"):
+        return up.up(cluster, operator, lambda _: True)
 
 
 def foreign_servers(cluster: Cluster) -> list[str]:
@@ -113,13 +105,13 @@ def foreign_servers(cluster: Cluster) -> list[str]:
 
 
 @contextmanager
-def _new_project(source: Cluster, folder: Path, options: Options) -> Iterator[Cluster]:
-    folder, existed = folder.resolve(), folder.exists()
+def _new_project(source: Cluster, request: CopyRequest) -> Iterator[Cluster]:
+    folder, existed = request.folder.resolve(), request.folder.exists()
     if existed and (not folder.is_dir() or any(folder.iterdir())):
         raise Refused(f"{folder} is not an empty folder", hint="name a new one; haop does not overwrite files")
     if source.project.root in folder.parents:
         raise Refused(f"{folder} is inside the project", hint="name a folder beside it, such as ../staging")
-    cluster = Cluster.of(init.write_project(folder, _files(source, folder, options)))
+    cluster = Cluster.of(init.write_project(folder, _files(source, folder, request)))
     try:
         cluster = placement.for_render(cluster)
         yield cluster
@@ -132,9 +124,9 @@ def _new_project(source: Cluster, folder: Path, options: Options) -> Iterator[Cl
         raise
 
 
-def _with_programs(old: ClusterSpec, options: Options) -> Options:
-    """Return the options, completed with the source's binaries or image if the major version is the same."""
-    postgres, bindir, image = options.init.postgres or old.postgres, options.init.bindir, options.image
+def _with_programs(old: ClusterSpec, request: CopyRequest) -> CopyRequest:
+    """Return the request, completed with the source's binaries or image if the major version is the same."""
+    postgres, bindir, image = request.postgres or old.postgres, request.bindir, request.image
     if postgres not in POSTGRES_VERSIONS:
         raise Refused(f"this haop does not know PostgreSQL {postgres}", hint="see the versions: haop backup list")
     if bindir and old.deployment.in_containers:
@@ -148,22 +140,25 @@ def _with_programs(old: ClusterSpec, options: Options) -> Options:
     elif old.compose.image and old.deployment.in_containers and not image:
         hint = f"name the image that the cluster had with PostgreSQL {postgres}: --image IMAGE"
         raise Refused(f"the nodes run the image {old.compose.image}", hint=hint)
-    return Options(replace(options.init, postgres=postgres, bindir=bindir), image)
+    return replace(request, postgres=postgres, bindir=bindir, image=image)
 
 
-def _files(source: Cluster, folder: Path, options: Options) -> dict[str, str]:
+def _files(source: Cluster, folder: Path, request: CopyRequest) -> dict[str, str]:
     """Return the files of `haop init`, with the source's databases, roles and settings."""
     old = source.project.spec
     if not old.deployment.manages_nodes:
         old = replace(old, parameters=_server_settings(source))
-        options = replace(options, image=options.image or _lasting_image(source, options.init.postgres or old.postgres))
-    options, runtime = _with_programs(old, options), "compose" if old.deployment.in_containers else "local"
-    spec = init.specification(folder, replace(options.init, database=old.database), runtime)
+        request = replace(request, image=request.image or _lasting_image(source, request.postgres or old.postgres))
+    request, runtime = _with_programs(old, request), "compose" if old.deployment.in_containers else "local"
+    options = InitOptions(
+        name=request.name, first_port=request.first_port, postgres=request.postgres, bindir=request.bindir
+    )
+    spec = init.specification(folder, replace(options, database=old.database), runtime)
     if spec.name == old.name:
         raise Refused(f"the copy needs another name than {old.name}", hint="choose one with --name")
     parameters = {name: value for name, value in old.parameters.items() if not name.startswith("archive_")}
     parameters |= _without_jobs(parameters.get("shared_preload_libraries", ""))
-    compose = replace(spec.compose, image=options.image, platform=old.compose.platform)
+    compose = replace(spec.compose, image=request.image, platform=old.compose.platform)
     spec = replace(spec, owner=old.owner, require_tls=old.require_tls, parameters=parameters, compose=compose)
     spec = replace(spec, extensions=old.extensions, databases=old.databases, roles=old.roles)
     files = rendering.project_files(replace(spec, sidecars={}, endpoint=spec.endpoint if old.endpoint else None))
@@ -227,7 +222,7 @@ def _with_sidecars(source: Cluster, cluster: Cluster, *sidecars: Archive | Offsi
 
 
 @contextmanager
-def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> Iterator[Origin]:
+def _from_repository(source: Cluster, cluster: Cluster, progress: Operator) -> Iterator[Origin]:
     """Read the local repository. No service starts: the script runs alone, in containers with a read-only mount."""
     reader = _with_sidecars(source, cluster, BackupService.of(source, running=False).archive)
     render.update(cluster.project, "backup.sh", reader.stack()["backup.sh"])
@@ -239,7 +234,7 @@ def _from_repository(source: Cluster, cluster: Cluster, progress: Progress) -> I
 
 
 @contextmanager
-def _from_store(source: Cluster, cluster: Cluster, time: datetime | None, progress: Progress) -> Iterator[Origin]:
+def _from_store(source: Cluster, cluster: Cluster, time: datetime | None, progress: Operator) -> Iterator[Origin]:
     """Fetch into a temporary repository. It stays marked as being fetched, so nothing is uploaded from it."""
     offsite, fetched = source.project.spec.sidecars[Offsite.name], FETCHED_BACKUPS.path(cluster.project)
     assert isinstance(offsite, Offsite)

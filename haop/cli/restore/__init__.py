@@ -1,0 +1,1 @@
+"""Carries out the requests of `haop undo`, `haop restore` and `haop copy`: their questions, and their output."""

@@ -1,0 +1,122 @@
+"""What an operator asks a restore for. The commands and their former spellings build the same requests. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import TypeAlias
+
+from haop.backup.choice import Target
+from haop.backup.commit import CommitRange
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """The state that becomes a cluster's data, and the backups that have it."""
+
+    target: Target = field(default_factory=Target)
+    accept_loss: bool = False
+    lineage: str | None = None  # None: production's; haop asks if that is not certain
+    store_time: datetime | None = None  # read the offsite store as it was at this time
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Request:
+    dry_run: bool = False
+    # Scripts rely on such a spelling: with --yes it gets no new question, and only an observed danger is refused.
+    is_former_spelling: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UndoRequest(_Request):
+    """Take back the changes of rows that some commits have made."""
+
+    commits: CommitRange
+    tables: Sequence[tuple[str, str]] = ()  # schema and name; none: all that the commits changed
+    database: str | None = None  # None: that of the commits
+    with_other_commits: bool = False
+    applies: bool = True  # else the restore ends with the SQL file
+    skips_conflicts: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TableRequest(_Request):
+    """Bring tables or schemas back. Their names are as the operator has written them."""
+
+    tables: Sequence[str] = ()
+    schemas: Sequence[str] = ()
+    database: str | None = None  # None: the application's
+    role: str | None = None  # None: the database's owner
+    target: Target | None  # None: the operator chooses among the tables' last changes
+    accept_loss: bool = False
+    applies: bool = True  # else the restore ends with the SQL file
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileRequest(_Request):
+    """Bring a file or folder of the application back, beside the present one."""
+
+    path: str  # as the operator has written it
+    target: Target
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterRequest(_Request):
+    """Replace the data of a cluster with an earlier state."""
+
+    source: Source
+    keeps_sequences: bool | None = None  # None: the operator has not said
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodesRequest(_Request):
+    """Restore a cluster whose nodes have lost their data."""
+
+    source: Source
+    skips_ids: bool | None = None  # None: the operator has not said
+    prune: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyRequest(_Request):
+    """Restore a cluster into a new project. By default that has the source's version, and its binaries or image."""
+
+    source: Source
+    folder: Path
+    offsite: bool = False  # read the store, even if the repository is on this machine
+    name: str | None = None
+    first_port: int | None = None
+    postgres: int | None = None
+    bindir: str | None = None
+    image: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MachineRequest(_Request):
+    """Restore the project, the database and the application of a lost machine. With None, haop chooses or asks."""
+
+    store: str  # its URL, or the path of its recovery file
+    source: Source
+    is_production: bool = False
+    with_files: bool = True
+    skips_ids: bool | None = None
+    backup: str | None = None  # the folder for backups
+    postgres: int | None = None
+    image: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProductionRequest(_Request):
+    """End the rehearsal of a restored machine: it replaces production."""
+
+
+Request: TypeAlias = (
+    UndoRequest
+    | TableRequest
+    | FileRequest
+    | ClusterRequest
+    | NodesRequest
+    | CopyRequest
+    | MachineRequest
+    | ProductionRequest
+)
