@@ -5,10 +5,15 @@ Run it after a change to what a deployment can do: .venv/bin/python docs/deploym
 
 import sys
 import tomllib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
-from haop.cli.opening import _ON_A_FOLLOWER, _WITHOUT_A_CLUSTER
+import typer.main
+
+from haop.cli.app import app
+from haop.cli.help import Task, by_task
+from haop.cli.policy import Place, Policy
 from haop.features import sidecar_kinds
 from haop.model.config import limits
 from haop.model.config.deployment import COMPOSE, CONTAINER, HOSTS, PROCESSES, Deployment
@@ -84,8 +89,11 @@ def main() -> int:
 
 def page() -> str:
     features = (f"| {' | '.join(row)} |" for row in rows())
+    of_haop = typer.main.get_group(app).commands
+    steps = by_task(of_haop)[Task.STEPS]  # they make the deployment
     commands = COMMANDS.format(
-        protected=_listed(_WITHOUT_A_CLUSTER - {"protect", "adopt"}), follower=_listed(_ON_A_FOLLOWER)
+        protected=_listed({*_running_on("protected container", of_haop)} - {*steps}),
+        follower=_listed(_running_on("follower", of_haop)),
     )
     reasons = (f"| {each.what} | {each.reason} | {each.instead} |" for each in limits.OVER_HOSTS)
     return "\n".join([HEAD, *features, commands, LIMITS, *reasons, FOOT])
@@ -157,6 +165,17 @@ def rows() -> Iterator[tuple[str, ...]]:
         "no; `haop drill follower` promotes a copy",
         "yes",
     )
+
+
+def _running_on(place: Place, commands: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the commands whose policy names the place; a group stands for all its commands."""
+    for name, command in commands.items():
+        below = getattr(command, "commands", {})
+        running = [*_running_on(place, below)]
+        if len(running) < len(below):
+            yield from (f"{name} {each}" for each in running)
+        elif below or place in Policy.of(command.callback).also_on:
+            yield name
 
 
 def _listed(commands: Iterable[str]) -> str:

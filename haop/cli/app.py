@@ -13,7 +13,9 @@ import typer
 
 from haop import __version__
 from haop.cli import habits, json_output, opening, screen, terminal, values
-from haop.cli.help import HabitGroup
+from haop.cli.commands import MODULES
+from haop.cli.help import HabitGroup, Task, listed
+from haop.cli.policy import Policy
 from haop.clients.docker import clients
 from haop.errors import HaopError
 
@@ -37,49 +39,29 @@ Examples:
   haop adopt db             automatic failover for your Compose service
 """
 
-# The commands in the order of the manual, and their modules below haop.cli.
-# Building all commands would take a tenth of `haop status`.
-_MODULES = {
-    "init join render": "commands.setup",
-    "protect": "commands.protect",
-    "adopt": "commands.adopt",
-    "up restart down": "commands.cluster",
-    "status": "commands.status",
-    "check doctor": "commands.diagnostics",
-    "metrics": "commands.monitoring",
-    "switchover failover rejoin rebuild acknowledge": "commands.roles",
-    "follow promote": "commands.follow",
-    "move": "commands.move",
-    "logs events": "commands.logs",
-    "psql dsn": "commands.connect",
-    "restore copy restore-point": "commands.restore",
-    "demo": "demo",
-    "explain report": "commands.support",
-    "upgrade": "commands.upgrade",
-    "backup": "commands.backup",
-    "drill": "drill.commands",
-    "export": "commands.move",
-    "guard": "commands.guard",
-    "notify": "commands.monitoring",
-    "salvage": "commands.salvage",
-}
+
+def commands_of(module: str) -> Mapping[str, Any]:
+    """Import a module, and build the commands that its function `register` adds to `haop`."""
+    part = typer.Typer(rich_markup_mode=None)
+    import_module(module).register(part)
+    group = typer.main.get_group(part)
+    values.read_leniently(group)
+    return group.commands
 
 
 class _Commands(Mapping[str, Any]):
-    """The commands of `haop`. A module is imported, and its commands are built, when one of them is looked up."""
+    """The commands of `haop`. A module is imported, and its commands are built, when one of them is looked up.
+
+    Building all commands would take a tenth of `haop status`.
+    """
 
     def __init__(self, built: Mapping[str, Any]) -> None:
         self._built = dict(built)
-        self._modules = {name: module for names, module in _MODULES.items() for name in names.split()}
-        self._names = [*built, *self._modules]
+        self._names = [*built, *MODULES]
 
     def __getitem__(self, name: str) -> Any:
         if name not in self._built:
-            module, part = self._modules[name], typer.Typer(rich_markup_mode=None)
-            import_module(f"haop.cli.{module}").register(part)
-            group = typer.main.get_group(part)
-            values.read_leniently(group)
-            self._built.update(group.commands)
+            self._built.update(commands_of(MODULES[name]))
         return self._built[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -155,6 +137,9 @@ app = typer.Typer(
 
 
 @app.command("version")
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.OTHER, 1)
+@habits.hints({"--short -f --format": "haop version"})
 def print_version() -> None:
     """Print the version of haop.
 

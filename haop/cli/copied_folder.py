@@ -8,40 +8,18 @@ from typing import Any
 
 from haop.backup.config import Archive
 from haop.cli.dialogue import Terminal
+from haop.cli.policy import Policy
 from haop.core.cluster import Cluster
 from haop.core.project import Project, load, peek, project_folder
 from haop.core.state.record import Damaged
 from haop.core.state.records import replacement
 from haop.errors import BadConfiguration, Refused
 
-# The commands that delete or replace data or backups: always, or with one of these parameters.
-DESTRUCTIVE: Mapping[str, tuple[str, ...]] = {
-    "adopt": ("afresh", "undo", "use_files", "discard_files", "offsite"),
-    "backup prune": (),
-    "backup unkeep": (),
-    "down": ("volumes",),
-    "drill failover": (),
-    "drill run": (),
-    "drill suite": (),
-    "follow": (),
-    "move": (),
-    "protect": ("undo", "accept_data", "offsite"),
-    "rebuild": (),
-    "rejoin": (),
-    "restore": (),
-    "salvage remove": (),
-    "up": ("from_backup",),  # and see `_start_destroys`
-    "upgrade": (),  # without options it may resume a major upgrade
-}
-_HARMLESS_WITH = ("dry_run", "check", "serve")
-# These can replace the containers or files that show where a cluster of an earlier release has run from.
-_ERASE_ORIGINS = {"up", "down", "restart", "render", "upgrade"}
-_APPLY = {"up", "restart", "drill heal"}
-_START_NODES = {*_APPLY, "switchover", "failover", "drill alert"}
-_USE_THE_NODES = {*_START_NODES, "down", "dsn", "psql"}
+# The first words of the audit trail's actions that apply the configuration.
+_APPLYING_ACTIONS = {"up", "restart", "upgrade"}
 
 
-def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[str, Any]) -> Path | None:
+def require_project_folder(cluster: Cluster, policy: Policy, parameters: Mapping[str, Any]) -> Path | None:
     """Refuse a destructive command in a copied folder.
 
     Returns the cluster's project folder, if the command needs to know it.
@@ -49,8 +27,8 @@ def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[s
     Raises:
         Refused: the command would destroy something of a cluster whose project folder is elsewhere.
     """
-    project, destroys = cluster.project, _destroys(command, parameters)
-    if not (destroys or command in _ERASE_ORIGINS | _START_NODES):
+    project, destroys = cluster.project, policy.destroys_with(parameters)
+    if not (destroys or _starts_nodes(policy) or "erases origins" in policy.traits):
         return None
     try:
         original_folder = project_folder.find(project, _origins(cluster))
@@ -61,7 +39,7 @@ def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[s
     if (
         original_folder
         and original_folder != project.root
-        and (destroys or _start_destroys(cluster, original_folder, command, parameters))
+        and (destroys or _start_destroys(cluster, original_folder, policy, parameters))
     ):
         raise Refused(
             f"this folder is a copy of {original_folder}: "
@@ -74,8 +52,6 @@ def require_project_folder(cluster: Cluster, command: str, parameters: Mapping[s
 
 def warn_of_copied_folder(project: Project, command: str) -> None:
     """Warn that a command in a copied folder acts on the original cluster: the operator may take it for staging."""
-    if command not in _USE_THE_NODES:
-        return
     with suppress(BadConfiguration, Damaged, OSError):
         if (
             (original_folder := project_folder.find(project))
@@ -97,22 +73,18 @@ def _shares_nodes_or_ports(original_folder: Path, project: Project) -> bool:
     return bool(original and {node.port for node in original.spec.nodes} & {node.port for node in project.spec.nodes})
 
 
-def _destroys(command: str, parameters: Mapping[str, Any]) -> bool:
-    # The plan of a move would name the copy, from which no move is possible.
-    is_harmless = command != "move" and any(parameters.get(name) for name in _HARMLESS_WITH)
-    if command not in DESTRUCTIVE or is_harmless:
-        return False
-    return not DESTRUCTIVE[command] or any(parameters[name] for name in DESTRUCTIVE[command])
+def _starts_nodes(policy: Policy) -> bool:
+    return policy.in_copied_folder in {"checks nodes", "checks configuration"}
 
 
-def _start_destroys(cluster: Cluster, original_folder: Path, command: str, parameters: Mapping[str, Any]) -> bool:
+def _start_destroys(cluster: Cluster, original_folder: Path, policy: Policy, parameters: Mapping[str, Any]) -> bool:
     """Return whether the command would run a second cluster on the original's files, drop a node, or expire backups."""
     project = cluster.project
-    if command in _START_NODES and not (project.spec.hosts or project_folder.has_same_nodes(project, original_folder)):
+    if _starts_nodes(policy) and not (project.spec.hosts or project_folder.has_same_nodes(project, original_folder)):
         return True
     if parameters.get("prune") and cluster.runtime.orphans():
         return True
-    if command not in _APPLY:
+    if policy.in_copied_folder != "checks configuration":
         return False
     return (
         _harms_hosts(project, original_folder)
@@ -144,7 +116,7 @@ def _applied_at(project: Project) -> float:
     The time comes from the events, because a plain `cp` renews the times of files.
     """
     done = (event for event in project.newest_events() if event.outcome == "done")
-    return next((event.at.timestamp() for event in done if event.action.partition(" ")[0] in {*_APPLY, "upgrade"}), 0)
+    return next((event.at.timestamp() for event in done if event.action.partition(" ")[0] in _APPLYING_ACTIONS), 0)
 
 
 def _node_addresses(project: Project) -> set[tuple[str, str, int]]:

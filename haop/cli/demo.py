@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import open_cluster
 from haop.cli.output import Result, show, styled
+from haop.cli.policy import Policy
 from haop.errors import Degraded, Refused
 from haop.model.config.deployment import DEPLOYMENTS
 
@@ -26,6 +28,8 @@ def register(app: typer.Typer) -> None:
     app.command()(demo)
 
 
+@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="runs", traits=("creates state directory",))
+@listed(Task.OTHER, 2)
 def demo(
     ctx: typer.Context,
     keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running, and print its folder.")] = False,

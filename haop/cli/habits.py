@@ -1,91 +1,63 @@
 """What people type from the habit of `docker compose`: other names of commands, and hints for what haop lacks."""
 
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any
 
 import typer
 
+from haop.cli.policy import F
 from haop.errors import Refused
 
 # typer vendors click, so its exception classes are reachable only through typer's own.
 UsageError: Any = typer.BadParameter.__base__
 
 _FOLDER = "name the folder of haop.toml and .env instead: haop -C DIR status"
-_ONE_NODE = "for one node: haop restart NODE"
+ONE_NODE = "for one node: haop restart NODE"
 _COLOUR = "to turn colours off: NO_COLOR=1 haop logs"
-_TIMEOUT = "omit it: each step has a deadline of its own"
-_PRUNE = "to remove what haop.toml no longer lists, with its data: haop up --prune"
-_IMAGES = "haop up pulls and builds the images that are missing, and no others"
-_START = f"to start every node that is stopped: haop up; {_ONE_NODE}"
-_STOP = f"to stop the whole cluster and keep its data: haop down; {_ONE_NODE}"
+TIMEOUT = "omit it: each step has a deadline of its own"
+PRUNE = "to remove what haop.toml no longer lists, with its data: haop up --prune"
+IMAGES = "haop up pulls and builds the images that are missing, and no others"
+_START = f"to start every node that is stopped: haop up; {ONE_NODE}"
+_STOP = f"to stop the whole cluster and keep its data: haop down; {ONE_NODE}"
 _EXEC = "for SQL on a node: haop psql NODE; to see the nodes: haop status"
-_DRILL = "to rehearse the failure of a node: haop drill list"
+DRILL = "to rehearse the failure of a node: haop drill list"
 
-# By the words after `haop`, then by each command or option that does not exist there. "" is a surplus argument.
-_HINTS = {
-    "": {
-        "start create unpause": _START,
-        "stop": _STOP,
-        "kill pause": f"{_STOP}; {_DRILL}; to pause automatic failover: haop guard pause",
-        "rm": "to stop the cluster: haop down; to delete its data as well: haop down --volumes",
-        "exec run attach shell sh bash": _EXEC,
-        "cp": "to run a file: haop psql < FILE; to copy a table, use \\copy in: haop psql",
-        "config convert": "the configuration is haop.toml; to check it and stack/: haop render --check",
-        "build pull images": _IMAGES,
-        "top stats watch": "haop status --watch",
-        "ls list wait health volumes": "haop status",
-        "port": "the address for applications: haop dsn; that of each node: haop status",
-        "scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
-        "changes": "to list drops, truncations, and large deletes and updates: haop backup changes",
-        "reload": "to apply haop.toml and .env: haop up",
-        "compose docker": "omit that word: haop up, haop status, haop logs, haop down",
-        "-f --file -p --project-name --project-directory --env-file --profile": _FOLDER,
-        "--ansi --no-ansi --no-color": _COLOUR,
-        "--progress": "for less output: haop -q up",
-        "--json": "put it after the command: haop status --json",
-        "-V": "haop version",
-    },
-    "up": {
-        "": f"haop up starts the whole cluster, and changes only what differs; {_ONE_NODE}",
-        "--build --no-build --pull --quiet-pull": f"omit it: {_IMAGES}",
-        "--force-recreate": "haop up recreates what has changed; to restart all nodes: haop restart --rolling",
-        "--no-recreate --no-deps": "omit it: haop up changes only what differs, and asks before a restart",
-        "-V --renew-anon-volumes": "to replace the data of a standby: haop rebuild NODE",
-        "--remove-orphans": _PRUNE,
-        "--scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
-        "--no-start --dry-run": "to see what would change in stack/: haop render --check",
-        "--attach --abort-on-container-exit -w --watch": "haop up, then: haop logs -f",
-        "-t --timeout --wait-timeout": _TIMEOUT,
-    },
-    "down": {
-        "": f"haop down stops the whole cluster; {_ONE_NODE}; {_DRILL}",
-        "--remove-orphans": _PRUNE,
-        "--rmi": "haop down keeps the images; to remove one: docker image rm",
-        "-t --timeout": _TIMEOUT,
-    },
-    "restart": {
-        "": "name one node, or none for all: haop restart --rolling",
-        "--no-deps": "omit it: haop restart NODE restarts only that node",
-        "-t --timeout": _TIMEOUT,
-    },
-    "status": {
-        "": "haop status shows all nodes; for a script: haop status --json",
-        "--format -q --quiet --services --filter --status --no-trunc": "for a script: haop status --json",
-    },
-    "logs": {
-        "--no-log-prefix": "for the messages alone: haop logs --json | jq -r .message",
-        "--index": "name the node: haop logs NODE",
-    },
-    "events": {"": "for one node's log: haop logs NODE", "-f --follow": "to watch the cluster: haop status --watch"},
-    "psql": {"": "name one node; the database and the role are options: haop psql NODE -d DATABASE -U ROLE"},
-    "version": {"--short -f --format": "haop version"},
-    "drill": {"kill stop pause partition switchover": "a drill by its name: haop drill run NAME; all: haop drill list"},
-    "guard": {
-        "start up restart": "to start the guard: haop up",
-        "logs log": "its log: haop logs --node guard, or .haop/guard/log if it is no service; its actions: haop events",
-        "ps": "haop guard status",
-    },
+# The commands and options of `haop` itself that do not exist. A command names its own with `hints`.
+_OF_HAOP = {
+    "start create unpause": _START,
+    "stop": _STOP,
+    "kill pause": f"{_STOP}; {DRILL}; to pause automatic failover: haop guard pause",
+    "rm": "to stop the cluster: haop down; to delete its data as well: haop down --volumes",
+    "exec run attach shell sh bash": _EXEC,
+    "cp": "to run a file: haop psql < FILE; to copy a table, use \\copy in: haop psql",
+    "config convert": "the configuration is haop.toml; to check it and stack/: haop render --check",
+    "build pull images": IMAGES,
+    "top stats watch": "haop status --watch",
+    "ls list wait health volumes": "haop status",
+    "port": "the address for applications: haop dsn; that of each node: haop status",
+    "scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
+    "changes": "to list drops, truncations, and large deletes and updates: haop backup changes",
+    "reload": "to apply haop.toml and .env: haop up",
+    "compose docker": "omit that word: haop up, haop status, haop logs, haop down",
+    "-f --file -p --project-name --project-directory --env-file --profile": _FOLDER,
+    "--ansi --no-ansi --no-color": _COLOUR,
+    "--progress": "for less output: haop -q up",
+    "--json": "put it after the command: haop status --json",
+    "-V": "haop version",
 }
+
+
+def hints(by_words: Mapping[str, str]) -> Callable[[F], F]:
+    """Return a decorator that gives a command or a group hints for the options and subcommands that it lacks.
+
+    A key has one or more of them, with spaces in between. The key "" stands for a surplus argument.
+    """
+
+    def declare(function: F) -> F:
+        vars(function)["hints"] = by_words
+        return function
+
+    return declare
 
 
 def translate(words: Sequence[str]) -> list[str]:
@@ -119,7 +91,8 @@ def misuse(error: Any) -> Refused | None:
 
 
 def _hint(ctx: Any, word: str) -> str | None:
-    return next((hint for words, hint in _HINTS.get(_words(ctx), {}).items() if word in words.split(" ")), None)
+    by_words = getattr(ctx.command.callback, "hints", {}) if ctx.parent else _OF_HAOP
+    return next((hint for words, hint in by_words.items() if word in words.split(" ")), None)
 
 
 def _general_hint(ctx: Any, option: str) -> str | None:

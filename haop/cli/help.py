@@ -1,30 +1,52 @@
 """`--help`: commands by task and with whole sentences, in lines that break no option and no command."""
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Mapping
+from enum import Enum
 from typing import Any
 
 from typer.core import TyperGroup
 
 from haop.cli import habits
+from haop.cli.policy import F
 from haop.cli.screen import screen_width
 
-TASKS = {
-    "Start a new cluster": ("init", "up", "status", "drill", "logs"),
-    "Four steps for the database that you have": ("protect", "adopt", "follow", "move"),
-    "Connect": ("psql", "dsn"),
-    "Find out what is wrong": ("doctor", "explain", "events", "check", "report"),
-    "Stop and maintain": ("down", "restart", "switchover", "upgrade", "render", "export"),
-    "After a failure": ("failover", "rejoin", "rebuild", "promote", "salvage", "acknowledge", "join"),
-    "Back up and restore": ("backup", "restore", "restore-point", "copy"),
-    "Automatic failover and alerts": ("guard", "notify", "metrics"),
-}
-_OTHER = "Other commands"
 _WIDEST = 80  # longer lines are hard to read
 
 # typer vendors click, so these classes are reachable only through typer's own.
 _ClickContext: Any = TyperGroup.context_class
 _ClickFormatter: Any = _ClickContext.formatter_class
+
+
+class Task(Enum):
+    """The sections of `haop --help`, in their order."""
+
+    START = "Start a new cluster"
+    STEPS = "Four steps for the database that you have"
+    CONNECT = "Connect"
+    DIAGNOSE = "Find out what is wrong"
+    MAINTAIN = "Stop and maintain"
+    FAILURE = "After a failure"
+    BACKUP = "Back up and restore"
+    WATCH = "Automatic failover and alerts"
+    OTHER = "Other commands"
+
+
+def listed(task: Task, position: int) -> Callable[[F], F]:
+    """Return a decorator that gives a command or a group of `haop` itself its place in `haop --help`."""
+
+    def declare(function: F) -> F:
+        vars(function)["listed"] = task, position
+        return function
+
+    return declare
+
+
+def by_task(commands: Mapping[str, Any]) -> dict[Task, list[str]]:
+    """Return the names of the commands of `haop` itself, for each task in their order."""
+    places = {name: command.callback.listed for name, command in commands.items()}
+    ordered = sorted(places, key=lambda name: (places[name][1], name))
+    return {task: [name for name in ordered if places[name][0] is task] for task in Task}
 
 
 class _ScreenFormatter(_ClickFormatter):  # type: ignore[misc]
@@ -61,9 +83,12 @@ class Group(TyperGroup):
         """Write the first sentence of each command's help; those of `haop` itself by task."""
         summaries = {name: each.get_short_help_str(sys.maxsize) for name, each in self.commands.items()}
         width = max(map(len, summaries))
-        for title, names in ({"Commands": summaries} if ctx.parent else _by_task(summaries)).items():
+        sections = {"Commands": [*summaries]}
+        if not ctx.parent:
+            sections = {task.value: names for task, names in by_task(self.commands).items()}
+        for title, names in sections.items():
             with formatter.section(title):
-                formatter.write_dl([(name.ljust(width), summaries[name]) for name in names if name in summaries])
+                formatter.write_dl([(name.ljust(width), summaries[name]) for name in names])
 
 
 class HabitGroup(Group):
@@ -73,7 +98,3 @@ class HabitGroup(Group):
         if not ctx.resilient_parsing and (error := habits.unknown_command(ctx, args[0], self.commands)):
             raise error
         return super().resolve_command(ctx, args)
-
-
-def _by_task(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    return {**TASKS, _OTHER: tuple(name for name in names if not any(name in task for task in TASKS.values()))}

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from haop.cli.options import become_owner, folder
+from haop.cli.policy import Policy
 from haop.errors import ConnectionFailed, HaopError, Refused, SettingsRejected
 
 if TYPE_CHECKING:
@@ -16,19 +17,8 @@ if TYPE_CHECKING:
     from haop.core.operations.desired_configuration import DesiredConfiguration
     from haop.core.project import Project
 
-_ON_A_FOLLOWER = {
-    "up", "down", "status", "render", "rebuild", "follow", "promote", "logs", "events", "psql", "dsn", "doctor",
-    "report", "metrics", "notify", "guard", "salvage", "drill follower",
-}  # fmt: skip
-_WITHOUT_A_CLUSTER = {
-    "protect", "up", "down", "status", "render", "logs", "events", "psql", "doctor", "report", "metrics", "notify",
-    "backup", "restore", "restore-point", "copy", "acknowledge", "drill restore", "drill list", "drill heal",
-    "drill history", "drill show", "guard status", "guard stop", "guard install", "guard uninstall", "adopt",
-}  # fmt: skip
 _PROJECT = "haop.project"  # in the context's `meta`, once a command has opened its cluster
 _HAS_WARNED = "haop.has_warned"  # there too
-_REPORT_LOST_STATE = {"status", "doctor", "metrics", "report"}
-_STEER_THE_GUARD = {"guard pause", "guard resume", "guard stop"}  # they write records, also beside another command
 
 
 class Reads(Enum):
@@ -41,7 +31,12 @@ class Reads(Enum):
 
 
 def open_cluster(
-    ctx: typer.Context, *, changing: str | None = None, replacing: bool = False, reads: Reads = Reads.APPLIED
+    ctx: typer.Context,
+    *,
+    changing: str | None = None,
+    replacing: bool = False,
+    reads: Reads = Reads.APPLIED,
+    locks_as: Policy | None = None,
 ) -> "Cluster":
     """Return the cluster of the project that contains the working folder.
 
@@ -50,39 +45,43 @@ def open_cluster(
         changing: the command, if it changes the cluster: it then holds the cluster's lock, except while it asks.
         replacing: it replaces the data of nodes that do not run; the guard is idle until there is a primary.
         reads: if a changing command reads the folder, what differs there is printed.
+        locks_as: the policy of the command that `changing` names, if that is another command.
 
     Raises:
         Refused: another haop command, or the guard, is changing the cluster.
     """
-    from haop.cli.copied_folder import require_project_folder, warn_of_copied_folder
     from haop.core.cluster import Cluster, command_lock
     from haop.core.project import migration
 
+    policy = _policy(ctx)
+    locking = (locks_as or policy) if changing else None
     root = enter_project(ctx)
     wanted = _read(root, reads, has_data=not replacing)
     _warn_of_broken_folder(wanted.project)
-    _require_allowed(ctx, wanted.project, changing)
+    _require_allowed(ctx, wanted.project, changing, locking)
     cluster = Cluster.of(wanted.project)
-    project_folder = require_project_folder(cluster, _command(ctx), ctx.params)
-    warn_of_copied_folder(cluster.project, _command(ctx))
-    if _command(ctx) in _STEER_THE_GUARD:
+    project_folder = _check_for_copied_folder(ctx, cluster)
+    if "steers guard" in policy.traits:
         migration.migrate_if_needed(cluster.project)
-    if not changing:
+    if not (changing and locking):
         if reads is Reads.FOLDER_IF_LOST:  # it may have to create the backup service from them
             _announce(wanted, ends_with_status=False)
         return cluster
-    ctx.with_resource(command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing))
+    assert locking.lock, f"the policy of haop {_command(ctx)} declares no lock"
+    ctx.with_resource(
+        command_lock.held(cluster.project, cluster.engine, changing, replacing=replacing, needs=locking.lock)
+    )
     only_looks = ctx.params.get("dry_run") or ctx.params.get("check")
     if not only_looks:
         migration.migrate_if_needed(cluster.project, project_folder)
     wanted = _read(root, reads, has_data=not replacing)  # the last holder of the lock may have applied, or been killed
-    _require_allowed(ctx, wanted.project, changing)
-    _announce(wanted, ends_with_status=changing == "up")
+    _require_allowed(ctx, wanted.project, changing, locking)
+    _announce(wanted, ends_with_status="ends with status" in locking.traits)
     if not wanted.overruled:
         _warn_of_differences(ctx, wanted.project)
     if wanted.project != cluster.project:
         cluster = Cluster.of(wanted.project)
-    if not only_looks and changing != "down":
+    if not only_looks and "stops cluster" not in locking.traits:
         _provide_stack(cluster)
     return cluster
 
@@ -117,7 +116,7 @@ def enter_project(ctx: typer.Context) -> Path:
 
     root = project.find(folder(ctx))
     become_owner(root, (root / project.CONFIG).resolve())
-    if _command(ctx) not in _REPORT_LOST_STATE:
+    if "reports lost state" not in _policy(ctx).traits:
         lost_state_directory.refill(root)
     return root
 
@@ -155,6 +154,19 @@ def _read(root: Path, reads: Reads, *, has_data: bool = True) -> "DesiredConfigu
     if reads is Reads.APPLIED or (reads is Reads.FOLDER_IF_VALID and desired_configuration.problem(opened)):
         return desired_configuration.DesiredConfiguration(opened, {})
     return desired_configuration.read(opened, has_data=has_data)
+
+
+def _check_for_copied_folder(ctx: typer.Context, cluster: "Cluster") -> Path | None:
+    """Refuse or warn in a copied folder. Return the cluster's project folder, if the command needs to know it."""
+    policy = _policy(ctx)
+    if not policy.concerns_copied_folder(ctx.params):
+        return None
+    from haop.cli.copied_folder import require_project_folder, warn_of_copied_folder
+
+    project_folder = require_project_folder(cluster, policy, ctx.params)
+    if policy.in_copied_folder != "runs":
+        warn_of_copied_folder(cluster.project, _command(ctx))
+    return project_folder
 
 
 def _has_lost_its_nodes(project: "Project") -> bool:
@@ -218,13 +230,14 @@ def _announce(wanted: "DesiredConfiguration", *, ends_with_status: bool) -> None
             terminal.warn(finding.message, finding.hint)
 
 
-def _require_allowed(ctx: typer.Context, project: "Project", changing: str | None) -> None:
+def _require_allowed(ctx: typer.Context, project: "Project", changing: str | None, locking: Policy | None) -> None:
     from haop.core.project import unfinished
 
-    command = changing or str(ctx.info_name)
+    command, policy = changing or str(ctx.info_name), _policy(ctx)
     ctx.meta[_PROJECT] = project
-    unfinished.require_allowed(project, command, changing=bool(changing))
-    if project.spec.follows and not {_command(ctx), _command(ctx).partition(" ")[0]} & _ON_A_FOLLOWER:
+    if "ignores unfinished work" not in policy.traits:
+        unfinished.require_allowed(project, command, changing=bool(changing))
+    if project.spec.follows and "follower" not in policy.also_on:
         hint = "run it on the machine that takes the writes; to take them here: haop promote"
         unfinished.require_allowed(project, command, changing=True)  # a promotion that has begun
         raise Refused(f"this cluster follows another machine, so haop {_command(ctx)} does not work here", hint=hint)
@@ -234,9 +247,8 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
             f"the cluster's records in {project.state_directory} belong to another user",
             hint="take them over: haop join",
         )
-    # `up` and `render` find out whether the cluster can have a state directory.
     if project.is_state_directory_inaccessible and (
-        changing not in {None, "up", "render"} or _command(ctx) in _STEER_THE_GUARD
+        (locking and "creates state directory" not in locking.traits) or "steers guard" in policy.traits
     ):
         from haop.clients.docker import engine
 
@@ -248,9 +260,12 @@ def _require_allowed(ctx: typer.Context, project: "Project", changing: str | Non
 
 
 def _require_cluster_if_needed(ctx: typer.Context, project: "Project") -> None:
-    command = _command(ctx)
-    if (container := project.spec.container) and not {command, command.partition(" ")[0]} & _WITHOUT_A_CLUSTER:
-        raise Refused(container.needs_cluster(f"haop {command}"))
+    if (container := project.spec.container) and "protected container" not in _policy(ctx).also_on:
+        raise Refused(container.needs_cluster(f"haop {_command(ctx)}"))
+
+
+def _policy(ctx: typer.Context) -> Policy:
+    return Policy.of(ctx.command.callback)
 
 
 def _command(ctx: typer.Context) -> str:

@@ -4,17 +4,17 @@ import re
 import shutil
 
 import pytest
-import typer
 
-from haop.cli.app import app
-from haop.cli.copied_folder import DESTRUCTIVE, require_project_folder
+from haop.cli.commands.cluster import up
+from haop.cli.copied_folder import require_project_folder
+from haop.cli.policy import Policy
 from haop.core.cluster import Cluster
 from haop.core.project import applied, audit, load, project_folder
 from haop.core.state.records import replacement
 from tests import support
 from tests.backup.support import with_repository
+from tests.cli.test_policy import RUNNABLE
 from tests.copies import assert_refused, copy_of
-from tests.releases.names import commands
 
 pytestmark = pytest.mark.quick
 
@@ -25,15 +25,6 @@ REFUSED = (
     "move --back", "rebuild db2", "rejoin db2", "restore --latest", "restore --latest --table orders",
     "salvage remove x", "up", "up --from-backup", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
 )  # fmt: skip
-DELETE_NOTHING = {
-    "acknowledge", "backup", "backup changes", "backup keep", "backup list", "backup verify",
-    "check", "copy", "demo", "doctor", "drill",
-    "drill alert", "drill follower", "drill heal", "drill history", "drill list", "drill restore", "drill show", "dsn",
-    "events", "explain", "export", "export cnpg", "failover", "guard", "guard install", "guard pause", "guard resume",
-    "guard run", "guard status", "guard stop", "guard uninstall", "init", "join", "logs", "metrics", "notify",
-    "notify test", "promote", "psql", "render", "report", "restart", "restore-point", "salvage", "salvage list",
-    "status", "switchover", "version",
-}  # fmt: skip
 PROBE = "salvage remove --older 1d --yes"
 
 
@@ -54,10 +45,9 @@ def edit(path, pattern, new):
     path.write_text(re.sub(pattern, new, path.read_text()))
 
 
-def test_every_command_is_known_to_delete_or_not():
-    names = {name.removeprefix("haop ") for name, _ in commands(typer.main.get_command(app))} - {"haop"}
-    assert names - DELETE_NOTHING == {*DESTRUCTIVE}
-    assert [name for name in DESTRUCTIVE if not any(each.startswith(name) for each in REFUSED)] == []
+def test_every_destructive_command_is_tried_here():
+    destructive = [name for name, command in RUNNABLE.items() if Policy.of(command.callback).destroys]
+    assert [name for name in destructive if not any(each.startswith(name) for each in REFUSED)] == []
 
 
 def test_destructive_commands_are_refused_in_a_copy(shop):
@@ -142,13 +132,13 @@ def test_up_in_a_copy_over_hosts_neither_moves_nor_empties_the_original(folder, 
 def test_release_with_outdated_records_applies_its_configuration_over_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
     edit(shop / "haop.toml", r"(?m)^times = \[\]", 'times = ["03:00"]')
-    assert require_project_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
+    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {"from_backup": False}) == shop
 
 
 def test_without_etcd_the_folder_that_applied_last_starts_the_hosts(folder):
     release = copy_of(shop := started(folder, "hosts"))
     edit(release / "haop.toml", r"(?m)^times = \[\]", 'keep = "1d"')
     audit.record(load(release), "up", "")
-    assert require_project_folder(Cluster.of(load(release)), "up", {"from_backup": False}) == shop
+    assert require_project_folder(Cluster.of(load(release)), Policy.of(up), {"from_backup": False}) == shop
     audit.record(load(shop), "up", "")
     assert_refused(release, shop, "up")

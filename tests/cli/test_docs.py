@@ -63,7 +63,8 @@ VERBS = {
 
 
 @pytest.mark.parametrize(
-    "name", ["adoption_codes", "commands", "configuration", "deployments", "findings", "metrics", "records"]
+    "name",
+    ["adoption_codes", "command_index", "commands", "configuration", "deployments", "findings", "metrics", "records"],
 )
 def test_generated_page_is_up_to_date(name: str) -> None:
     """Line breaks are ignored: a library chooses them."""

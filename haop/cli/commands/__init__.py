@@ -1,1 +1,45 @@
-"""The commands: each parses its arguments, calls one operation, and prints the result. Begin with `cluster.py`."""
+"""The commands: each declares its `Policy`, parses its arguments, calls one operation, and prints the result.
+
+A module's function `register` adds its commands to `haop`. Begin with `cluster.py`.
+"""
+
+# Written by docs/command_index.py. Do not edit: change a module's `register`, then run it again.
+MODULES = {
+    "init": "haop.cli.commands.setup",
+    "up": "haop.cli.commands.cluster",
+    "status": "haop.cli.commands.status",
+    "drill": "haop.cli.drill.commands",
+    "logs": "haop.cli.commands.logs",
+    "protect": "haop.cli.commands.protect",
+    "adopt": "haop.cli.commands.adopt",
+    "follow": "haop.cli.commands.follow",
+    "move": "haop.cli.commands.move",
+    "psql": "haop.cli.commands.connect",
+    "dsn": "haop.cli.commands.connect",
+    "doctor": "haop.cli.commands.diagnostics",
+    "explain": "haop.cli.commands.support",
+    "events": "haop.cli.commands.logs",
+    "check": "haop.cli.commands.diagnostics",
+    "report": "haop.cli.commands.support",
+    "down": "haop.cli.commands.cluster",
+    "restart": "haop.cli.commands.cluster",
+    "switchover": "haop.cli.commands.roles",
+    "upgrade": "haop.cli.commands.upgrade",
+    "render": "haop.cli.commands.setup",
+    "export": "haop.cli.commands.move",
+    "failover": "haop.cli.commands.roles",
+    "rejoin": "haop.cli.commands.roles",
+    "rebuild": "haop.cli.commands.roles",
+    "promote": "haop.cli.commands.follow",
+    "salvage": "haop.cli.commands.salvage",
+    "acknowledge": "haop.cli.commands.roles",
+    "join": "haop.cli.commands.setup",
+    "backup": "haop.cli.commands.backup",
+    "restore": "haop.cli.commands.restore",
+    "restore-point": "haop.cli.commands.restore",
+    "copy": "haop.cli.commands.restore",
+    "guard": "haop.cli.commands.guard",
+    "notify": "haop.cli.commands.monitoring",
+    "metrics": "haop.cli.commands.monitoring",
+    "demo": "haop.cli.demo",
+}

@@ -14,9 +14,11 @@ import typer
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, OffsiteOption
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import Result, show
+from haop.cli.policy import Policy, When
 from haop.errors import Degraded, HaopError, Refused
 from haop.model.hint import Hint, with_folder
 
@@ -36,6 +38,14 @@ def register(app: typer.Typer) -> None:
     app.command()(adopt)
 
 
+@Policy(
+    also_on=("protected container",),
+    lock="needs etcd",
+    destroys=When(given=("afresh", "undo", "use_files", "discard_files", "offsite"), unless=("dry_run",)),
+    in_copied_folder="runs",
+    traits=(),
+)
+@listed(Task.STEPS, 2)
 def adopt(
     ctx: typer.Context,
     container: Annotated[

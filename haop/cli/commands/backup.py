@@ -9,10 +9,11 @@ from haop.backup.config import archive_with_files
 from haop.cli.commands.changes import changes
 from haop.cli.commands.restore_options import StoreTimeOption, parse_store_time
 from haop.cli.dialogue import Terminal
-from haop.cli.help import HabitGroup
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 from haop.errors import Refused
 from haop.model.hint import Hint
 
@@ -37,6 +38,8 @@ def register(root: typer.Typer) -> None:
 
 
 @app.callback(invoke_without_command=True)
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.BACKUP, 1)
 def take(
     ctx: typer.Context,
     full: Annotated[bool, typer.Option("--full", help="Copy everything, also what has not changed.")] = False,
@@ -68,6 +71,7 @@ def _take_snapshot(cluster: "Cluster", name: str, *, full: bool = False) -> None
 
 
 @app.command("list")
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def list_backups(
     ctx: typer.Context,
     offsite: Annotated[bool, typer.Option("--offsite", help="List the backups in the offsite store.")] = False,
@@ -107,6 +111,7 @@ app.command()(changes)
 
 
 @app.command()
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def verify(
     ctx: typer.Context,
     ids: Annotated[list[str] | None, typer.Argument(metavar="[BACKUP]...", help="Default: all.")] = None,
@@ -144,6 +149,7 @@ def verify(
 
 
 @app.command()
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def keep(ctx: typer.Context, backup: IdArgument) -> None:
     """Never remove a backup, however old it is.
 
@@ -163,6 +169,7 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
 
 
 @app.command()
+@Policy(also_on=("protected container",), lock=None, destroys=True, in_copied_folder="runs", traits=())
 def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
     """Undo haop backup keep.
 
@@ -176,6 +183,7 @@ def unkeep(ctx: typer.Context, backup: IdArgument) -> None:
 
 
 @app.command()
+@Policy(also_on=("protected container",), lock=None, destroys=True, in_copied_folder="runs", traits=())
 def prune(ctx: typer.Context, yes: YesOption = False) -> None:
     """Remove old backups now. The schedule does it after each backup.
 
@@ -204,6 +212,8 @@ def prune(ctx: typer.Context, yes: YesOption = False) -> None:
         show(f"removed {snapshots} of the files' snapshots")
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.BACKUP, 3)
 def restore_point(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="Letters, digits, dots, dashes, underscores.")],

@@ -14,6 +14,7 @@ from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ _SINCE = 'As 2h, 7d, yesterday or "2026-01-31 12:00"; default: a day before --un
 _TABLE = "Only this table, with every delete and update; may be repeated."
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def changes(
     ctx: typer.Context,
     since: Annotated[str | None, typer.Option(metavar="TIME", help=_SINCE)] = None,

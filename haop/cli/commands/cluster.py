@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.cli import defer_collection
+from haop.cli import defer_collection, habits
 from haop.cli.commands import restore_options
 from haop.cli.commands.restore_options import (
     BeforeOption,
@@ -16,9 +16,11 @@ from haop.cli.commands.restore_options import (
     TimeOption,
 )
 from haop.cli.dialogue import Terminal, warn_of_variables
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, YesOption, node_argument
 from haop.cli.output import show
+from haop.cli.policy import Policy, When
 from haop.errors import Refused
 from haop.model.hint import Hint, only_up
 
@@ -43,6 +45,28 @@ def register(app: typer.Typer) -> None:
     app.command()(down)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock="etcd may be down",
+    destroys=When(given=("from_backup",)),
+    in_copied_folder="checks configuration",
+    traits=("creates state directory", "ends with status", "erases origins"),
+)
+@listed(Task.START, 2)
+@habits.hints(
+    {
+        "": f"haop up starts the whole cluster, and changes only what differs; {habits.ONE_NODE}",
+        "--build --no-build --pull --quiet-pull": f"omit it: {habits.IMAGES}",
+        "--force-recreate": "haop up recreates what has changed; to restart all nodes: haop restart --rolling",
+        "--no-recreate --no-deps": "omit it: haop up changes only what differs, and asks before a restart",
+        "-V --renew-anon-volumes": "to replace the data of a standby: haop rebuild NODE",
+        "--remove-orphans": habits.PRUNE,
+        "--scale": "add or remove a [[nodes]] table in haop.toml, then: haop up --prune",
+        "--no-start --dry-run": "to see what would change in stack/: haop render --check",
+        "--attach --abort-on-container-exit -w --watch": "haop up, then: haop logs -f",
+        "-t --timeout --wait-timeout": habits.TIMEOUT,
+    }
+)
 def up(
     ctx: typer.Context,
     prune: Annotated[
@@ -167,6 +191,17 @@ def _start(
         return cluster, use_lone_volume(cluster, doubt, terminal)
 
 
+@Policy(
+    also_on=(), lock="needs etcd", destroys=False, in_copied_folder="checks configuration", traits=("erases origins",)
+)
+@listed(Task.MAINTAIN, 2)
+@habits.hints(
+    {
+        "": "name one node, or none for all: haop restart --rolling",
+        "--no-deps": "omit it: haop restart NODE restarts only that node",
+        "-t --timeout": habits.TIMEOUT,
+    }
+)
 def restart(
     ctx: typer.Context,
     node: Annotated[str | None, node_argument("Node to restart; default: all.", optional=True)] = None,
@@ -204,6 +239,22 @@ def restart(
     show(result(cluster.project.spec, rollback.guarded(cluster, terminal, start, reaches_all=not node)), as_json)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock="etcd may be full",
+    destroys=When(given=("volumes",)),
+    in_copied_folder="warns",
+    traits=("erases origins", "ignores unfinished work", "stops cluster"),
+)
+@listed(Task.MAINTAIN, 1)
+@habits.hints(
+    {
+        "": f"haop down stops the whole cluster; {habits.ONE_NODE}; {habits.DRILL}",
+        "--remove-orphans": habits.PRUNE,
+        "--rmi": "haop down keeps the images; to remove one: docker image rm",
+        "-t --timeout": habits.TIMEOUT,
+    }
+)
 def down(
     ctx: typer.Context,
     volumes: Annotated[bool, typer.Option("--volumes", "-v", help="Also delete all data. Asks first.")] = False,

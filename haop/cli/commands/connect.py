@@ -7,9 +7,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 from typer.core import TyperCommand
 
+from haop.cli import habits
+from haop.cli.help import Task, listed
 from haop.cli.opening import open_cluster
 from haop.cli.options import JsonOption, node_argument
 from haop.cli.output import show
+from haop.cli.policy import Policy
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -40,6 +43,9 @@ def register(app: typer.Typer) -> None:
     app.command()(dsn)
 
 
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="warns", traits=())
+@listed(Task.CONNECT, 1)
+@habits.hints({"": "name one node; the database and the role are options: haop psql NODE -d DATABASE -U ROLE"})
 def psql(
     ctx: typer.Context,
     node: Annotated[str | None, node_argument("Connect to this node, primary or standby.", optional=True)] = None,
@@ -115,6 +121,8 @@ def psql(
         raise typer.Exit(1)
 
 
+@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="warns", traits=())
+@listed(Task.CONNECT, 2)
 def dsn(
     ctx: typer.Context,
     form: Annotated[

@@ -6,9 +6,11 @@ import typer
 
 from haop.cli import defer_collection
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, load_project, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import Result, show, styled
+from haop.cli.policy import Policy
 from haop.errors import HaopError
 
 
@@ -25,6 +27,8 @@ def _validate_url(value: str | None) -> str | None:
     return value
 
 
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.DIAGNOSE, 4)
 def check(
     ctx: typer.Context,
     contents: Annotated[
@@ -85,6 +89,14 @@ def check(
     show(result(cluster.project.spec, checked), as_json)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("reports lost state",),
+)
+@listed(Task.DIAGNOSE, 1)
 def doctor(
     ctx: typer.Context,
     fix: Annotated[

@@ -9,9 +9,11 @@ import typer
 
 from haop.cli import options
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption
 from haop.cli.output import Result, show, show_stream
+from haop.cli.policy import Policy, When
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -23,6 +25,14 @@ def register(app: typer.Typer) -> None:
     app.command()(promote)
 
 
+@Policy(
+    also_on=("follower",),
+    lock="needs etcd",
+    destroys=When(unless=("dry_run", "serve")),
+    in_copied_folder="runs",
+    traits=(),
+)
+@listed(Task.STEPS, 3)
 def follow(
     ctx: typer.Context,
     source: Annotated[
@@ -107,6 +117,8 @@ def follow(
     show(follow_output.followed(cluster, assessment, tolerated=tolerated), as_json)
 
 
+@Policy(also_on=("follower",), lock="needs etcd", destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.FAILURE, 4)
 def promote(
     ctx: typer.Context,
     accept_loss: Annotated[
@@ -161,6 +173,7 @@ def promote(
     show(result, as_json)
 
 
+@Policy(also_on=("follower",), lock="needs etcd", destroys=False, in_copied_folder="runs", traits=())
 def drill(ctx: typer.Context, _yes: YesOption = False, as_json: JsonOption = False) -> None:
     """On a follower: promote a throwaway copy, and read all its rows.
 

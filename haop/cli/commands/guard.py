@@ -5,12 +5,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from haop.cli import values
+from haop.cli import habits, values
 from haop.cli.dialogue import Terminal
-from haop.cli.help import HabitGroup
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import enter_project, load_project, open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import Result, show, verbatim
+from haop.cli.policy import Policy
 from haop.errors import HaopError
 
 if TYPE_CHECKING:
@@ -29,7 +30,21 @@ def register(root: typer.Typer) -> None:
     root.add_typer(app, name="guard", cls=HabitGroup)
 
 
+@app.callback()
+@listed(Task.WATCH, 1)
+@habits.hints(
+    {
+        "start up restart": "to start the guard: haop up",
+        "logs log": "its log: haop logs --node guard, or .haop/guard/log if it is no service; its actions: haop events",
+        "ps": "haop guard status",
+    }
+)
+def group() -> None:
+    """Manage automatic failover."""
+
+
 @app.command()
+@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def run(ctx: typer.Context) -> None:
     """Run the guard in the foreground, until Ctrl-C or SIGTERM. `haop up` starts it in the background.
 
@@ -47,6 +62,7 @@ def run(ctx: typer.Context) -> None:
 
 
 @app.command()
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
     """Show the guard's state, problems and last actions.
 
@@ -65,6 +81,7 @@ def status(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
 
 @app.command()
+@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="runs", traits=("steers guard",))
 def pause(
     ctx: typer.Context,
     why: Annotated[
@@ -89,6 +106,7 @@ def pause(
 
 
 @app.command()
+@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="runs", traits=("steers guard",))
 def resume(ctx: typer.Context) -> None:
     """Resume automatic failover after a pause.
 
@@ -102,6 +120,13 @@ def resume(ctx: typer.Context) -> None:
 
 
 @app.command()
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("steers guard",),
+)
 def stop(
     ctx: typer.Context,
     yes: Annotated[bool, typer.Option("--yes", "-y", hidden=True)] = False,  # noqa: ARG001 - older scripts pass it
@@ -120,6 +145,7 @@ def stop(
 
 
 @app.command()
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def install(
     ctx: typer.Context,
     only_print: Annotated[bool, typer.Option("--print", help="Print the systemd unit, change nothing.")] = False,
@@ -155,6 +181,7 @@ def install(
 
 
 @app.command()
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def uninstall(ctx: typer.Context) -> None:
     """Remove the guard's systemd unit or crontab line.
 

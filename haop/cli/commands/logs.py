@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from haop.cli import values
+from haop.cli import habits, values
+from haop.cli.help import Task, listed
 from haop.cli.opening import load_project, open_cluster
 from haop.cli.options import JsonOption, node_argument, node_option
+from haop.cli.policy import Policy
 from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
@@ -30,6 +32,20 @@ def register(app: typer.Typer) -> None:
     app.command()(events)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("ignores unfinished work",),
+)
+@listed(Task.START, 5)
+@habits.hints(
+    {
+        "--no-log-prefix": "for the messages alone: haop logs --json | jq -r .message",
+        "--index": "name the node: haop logs NODE",
+    }
+)
 def logs(
     ctx: typer.Context,
     names: Annotated[list[str] | None, node_argument("Only these nodes or services.", many=True)] = None,
@@ -70,6 +86,15 @@ def logs(
     show_logs(cluster.project.spec, lines, as_json, follow=follow, dated=timestamps)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("ignores unfinished work",),
+)
+@listed(Task.DIAGNOSE, 3)
+@habits.hints({"": "for one node's log: haop logs NODE", "-f --follow": "to watch the cluster: haop status --watch"})
 def events(
     ctx: typer.Context,
     since: SinceOption = None,

@@ -5,9 +5,10 @@ from typing import Annotated
 import typer
 
 from haop.cli.dialogue import Terminal, warn_of_variables
-from haop.cli.help import HabitGroup
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.output import Result, show, verbatim
+from haop.cli.policy import Policy
 from haop.errors import HaopError, Refused
 
 notify_app = typer.Typer(
@@ -23,6 +24,14 @@ def register(app: typer.Typer) -> None:
     app.add_typer(notify_app, name="notify", cls=HabitGroup)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("reports lost state",),
+)
+@listed(Task.WATCH, 3)
 def metrics(
     ctx: typer.Context,
     rules: Annotated[bool, typer.Option("--rules", help="Print the alerts instead, as a rule file.")] = False,
@@ -52,11 +61,13 @@ def metrics(
 
 
 @notify_app.callback()
+@listed(Task.WATCH, 2)
 def group() -> None:
     """Keep `test` a command of its own: a group with one command would become that command."""
 
 
 @notify_app.command()
+@Policy(also_on=("follower", "protected container"), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def test(ctx: typer.Context) -> None:
     """Send a message to every address in .env, the way that a real alert goes.
 

@@ -7,10 +7,11 @@ import typer
 
 from haop.cli.commands.setup import HostOption
 from haop.cli.dialogue import Terminal
-from haop.cli.help import HabitGroup
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
 from haop.cli.output import Result, show, verbatim
+from haop.cli.policy import Policy
 from haop.errors import Refused
 
 export_app = typer.Typer(
@@ -26,6 +27,14 @@ def register(app: typer.Typer) -> None:
     app.add_typer(export_app, name="export", cls=HabitGroup)
 
 
+@Policy(
+    also_on=(),
+    lock="etcd may be down",
+    destroys=True,  # also with --dry-run: the plan would name the copy, from which no move is possible
+    in_copied_folder="runs",
+    traits=(),
+)
+@listed(Task.STEPS, 4)
 def move(
     ctx: typer.Context,
     to: Annotated[
@@ -83,11 +92,13 @@ def move(
 
 
 @export_app.callback()
+@listed(Task.MAINTAIN, 6)
 def root() -> None:
     """Describe this cluster for another tool."""
 
 
 @export_app.command()
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def cnpg(
     ctx: typer.Context,
     physical: Annotated[

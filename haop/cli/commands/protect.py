@@ -8,9 +8,11 @@ import typer
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption, ExcludeOption, FilesOption, OffsiteOption
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, become_owner, folder
 from haop.cli.output import show
+from haop.cli.policy import Policy, When
 from haop.errors import Refused
 from haop.model.hint import Hint
 
@@ -28,6 +30,14 @@ def register(app: typer.Typer) -> None:
     app.command()(protect)
 
 
+@Policy(
+    also_on=("protected container",),
+    lock="needs etcd",
+    destroys=When(given=("undo", "accept_data", "offsite"), unless=("dry_run",)),
+    in_copied_folder="runs",
+    traits=(),
+)
+@listed(Task.STEPS, 1)
 def protect(
     ctx: typer.Context,
     container: Annotated[str | None, typer.Argument(metavar="CONTAINER", help="Compose service or container.")] = None,

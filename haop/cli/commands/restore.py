@@ -19,9 +19,11 @@ from haop.cli.commands.restore_options import (
     parse_target,
 )
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
 from haop.cli.output import show
+from haop.cli.policy import Policy, When
 from haop.errors import Refused
 
 if TYPE_CHECKING:
@@ -68,6 +70,14 @@ def register(app: typer.Typer) -> None:
     app.command("restore-point")(restore_point)
 
 
+@Policy(
+    also_on=("protected container",),
+    lock="needs etcd",
+    destroys=When(unless=("dry_run",)),
+    in_copied_folder="runs",
+    traits=(),
+)
+@listed(Task.BACKUP, 2)
 def restore(
     ctx: typer.Context,
     undo: Annotated[str | None, typer.Option("--undo", metavar="COMMIT", help=_UNDO)] = None,
@@ -221,6 +231,8 @@ def restore(
     parts.table(ctx, tables, yes=yes, as_json=False)
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.BACKUP, 4)
 def copy(
     ctx: typer.Context,
     directory: Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the new project; empty or missing.")],

@@ -10,12 +10,14 @@ import typer
 from haop.addons.unreplicated import unlogged
 from haop.backup.recovery import Recovery
 from haop.cli.commands import store_options
+from haop.cli.commands.cluster import up
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
 from haop.cli.options import become_owner, folder
 from haop.cli.output import restore as results
 from haop.cli.output import show
 from haop.cli.output.cluster import started
+from haop.cli.policy import Policy
 from haop.core.project import load_folder
 from haop.errors import Refused
 from haop.restore.machine import command, files, plan, stored, whole_application
@@ -102,5 +104,6 @@ def _finish(done: command.Restored, start: Path, terminal: Terminal, application
 
 def confirm_production(ctx: typer.Context, *, yes: bool) -> None:
     """Turn the rehearsal in the working folder into production."""
-    cluster, assessment = command.confirm_production(open_cluster(ctx, changing="up"), Terminal(yes))
+    cluster = open_cluster(ctx, changing="up", locks_as=Policy.of(up))
+    cluster, assessment = command.confirm_production(cluster, Terminal(yes))
     show(started(cluster, assessment, f"{cluster.project.spec.name} is production"))

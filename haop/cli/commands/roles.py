@@ -6,9 +6,11 @@ import typer
 
 from haop.cli import defer_collection
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import load_project, open_cluster
 from haop.cli.options import DryRunOption, JsonOption, ToOption, YesOption, node_argument
 from haop.cli.output import Result, show
+from haop.cli.policy import Policy, When
 from haop.errors import Refused
 
 _StandbyArgument = Annotated[str | None, node_argument("The same as --to.", optional=True)]
@@ -22,6 +24,8 @@ def register(app: typer.Typer) -> None:
     app.command()(acknowledge)
 
 
+@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="checks nodes", traits=())
+@listed(Task.MAINTAIN, 3)
 def switchover(
     ctx: typer.Context,
     node: _StandbyArgument = None,
@@ -73,6 +77,8 @@ def switchover(
     show(results.switchover(plan, warnings, waiting, done=not dry_run), as_json)
 
 
+@Policy(also_on=(), lock="etcd may be down", destroys=False, in_copied_folder="checks nodes", traits=())
+@listed(Task.FAILURE, 1)
 def failover(
     ctx: typer.Context,
     node: _StandbyArgument = None,
@@ -128,6 +134,8 @@ def failover(
     show(results.failover(plan, done=not dry_run), as_json)
 
 
+@Policy(also_on=(), lock="needs etcd", destroys=When(unless=("dry_run",)), in_copied_folder="runs", traits=())
+@listed(Task.FAILURE, 2)
 def rejoin(
     ctx: typer.Context,
     node: Annotated[str, node_argument("A former primary, or a standby that cannot follow the primary.")],
@@ -160,6 +168,10 @@ def rejoin(
     show(results.standby("haop.rejoin/1", node, str(plan), decision, done=not dry_run), as_json)
 
 
+@Policy(
+    also_on=("follower",), lock="needs etcd", destroys=When(unless=("dry_run",)), in_copied_folder="runs", traits=()
+)
+@listed(Task.FAILURE, 3)
 def rebuild(
     ctx: typer.Context,
     node: Annotated[str, node_argument("A standby or a former primary, not the current primary.")],
@@ -217,6 +229,8 @@ def _standby(node: str | None, to: str | None) -> str | None:
     return to if node is None else node
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.FAILURE, 6)
 def acknowledge(ctx: typer.Context) -> None:
     """Acknowledge a loss of commits, logical slots or files.
 

@@ -6,10 +6,11 @@ import typer
 
 from haop.cli import values
 from haop.cli.dialogue import Terminal
-from haop.cli.help import HabitGroup
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import load_project, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 from haop.errors import HaopError, Refused
 
 if TYPE_CHECKING:
@@ -27,7 +28,14 @@ def register(root: typer.Typer) -> None:
     root.add_typer(app, name="salvage", cls=HabitGroup)
 
 
+@app.callback()
+@listed(Task.FAILURE, 5)
+def group() -> None:
+    """List or delete WAL that a rewind or a rebuild discarded."""
+
+
 @app.command("list")
+@Policy(also_on=("follower",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
     """List the kept WAL, oldest first: its node, range, size and age.
 
@@ -53,6 +61,7 @@ def list_kept(ctx: typer.Context, as_json: JsonOption = False) -> None:
 
 
 @app.command()
+@Policy(also_on=("follower",), lock="needs etcd", destroys=True, in_copied_folder="runs", traits=())
 def remove(
     ctx: typer.Context,
     names: Annotated[

@@ -9,9 +9,11 @@ import typer
 from haop.cli.commands import protection_options
 from haop.cli.commands.protection_options import BackupOption, OffsiteOption
 from haop.cli.dialogue import Terminal, warn_of_variables
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, open_cluster
 from haop.cli.options import JsonOption, become_owner, folder
 from haop.cli.output import Result, show
+from haop.cli.policy import Policy
 from haop.errors import Refused
 from haop.model.versions import POSTGRES_VERSIONS
 
@@ -39,6 +41,8 @@ def register(app: typer.Typer) -> None:
     app.command()(render)
 
 
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.START, 1)
 def init(
     ctx: typer.Context,
     directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="Folder to create; default: current.")] = Path(),
@@ -135,6 +139,8 @@ def _init_with_store(ctx: typer.Context, root: Path, directory: Path, options: "
     show(with_result(Result(), store.result, is_running=False))
 
 
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.FAILURE, 7)
 def join(
     ctx: typer.Context,
     directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="Project folder; default: current.")] = Path(),
@@ -174,6 +180,14 @@ def join(
     show(f"{project.root} is the main folder of cluster '{project.spec.name}'")
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock="etcd may be full",
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("creates state directory", "erases origins"),
+)
+@listed(Task.MAINTAIN, 5)
 def render(
     ctx: typer.Context,
     check: Annotated[

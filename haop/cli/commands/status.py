@@ -4,10 +4,12 @@ from typing import Annotated
 
 import typer
 
-from haop.cli import defer_collection
+from haop.cli import defer_collection, habits
+from haop.cli.help import Task, listed
 from haop.cli.opening import open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 from haop.errors import Refused
 
 
@@ -15,6 +17,20 @@ def register(app: typer.Typer) -> None:
     app.command()(status)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("reports lost state",),
+)
+@listed(Task.START, 3)
+@habits.hints(
+    {
+        "": "haop status shows all nodes; for a script: haop status --json",
+        "--format -q --quiet --services --filter --status --no-trunc": "for a script: haop status --json",
+    }
+)
 def status(
     ctx: typer.Context,
     as_json: JsonOption = False,

@@ -7,8 +7,10 @@ from typing import Annotated
 import typer
 
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.options import JsonOption, become_owner, folder
 from haop.cli.output import show
+from haop.cli.policy import Policy
 
 
 def register(app: typer.Typer) -> None:
@@ -16,6 +18,8 @@ def register(app: typer.Typer) -> None:
     app.command()(report)
 
 
+@Policy(also_on=(), lock=None, destroys=False, in_copied_folder="runs", traits=())
+@listed(Task.DIAGNOSE, 2)
 def explain(
     code: Annotated[
         list[str] | None,
@@ -39,6 +43,14 @@ def explain(
     show(results.sections(explain(" ".join(code))) if code else results.index(explanations()), as_json)
 
 
+@Policy(
+    also_on=("follower", "protected container"),
+    lock=None,
+    destroys=False,
+    in_copied_folder="runs",
+    traits=("reports lost state",),
+)
+@listed(Task.DIAGNOSE, 5)
 def report(
     ctx: typer.Context,
     output: Annotated[

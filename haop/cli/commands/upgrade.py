@@ -5,9 +5,11 @@ from typing import Annotated
 import typer
 
 from haop.cli.dialogue import Terminal
+from haop.cli.help import Task, listed
 from haop.cli.opening import Reads, enter_project, open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import Result, show
+from haop.cli.policy import Policy, When
 from haop.errors import Degraded
 
 
@@ -21,6 +23,14 @@ def _major(text: str) -> int:
     return int(text)
 
 
+@Policy(
+    also_on=(),
+    lock="etcd may be down",
+    destroys=When(unless=("check",)),  # without options it may resume a major upgrade
+    in_copied_folder="runs",
+    traits=("erases origins",),
+)
+@listed(Task.MAINTAIN, 4)
 def upgrade(
     ctx: typer.Context,
     to: Annotated[int | None, typer.Option(metavar="VERSION", parser=_major, help="The new major version.")] = None,

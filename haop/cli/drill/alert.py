@@ -8,12 +8,14 @@ from haop.cli.dialogue import Terminal, warning_if_interrupted
 from haop.cli.opening import open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 
 
-def register(app: typer.Typer) -> None:
+def add_to_group(app: typer.Typer) -> None:
     app.command()(alert)
 
 
+@Policy(also_on=(), lock="needs etcd", destroys=False, in_copied_folder="checks nodes", traits=())
 def alert(
     ctx: typer.Context,
     names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="Alerts; default: all.")] = None,

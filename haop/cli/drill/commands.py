@@ -4,15 +4,17 @@ from typing import Annotated
 
 import typer
 
+from haop.cli import habits
 from haop.cli.commands import follow
 from haop.cli.dialogue import Terminal
 from haop.cli.drill import alert, history
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
-from haop.cli.help import HabitGroup
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.opening import open_cluster
 from haop.cli.options import JsonOption, YesOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -27,11 +29,16 @@ def register(root: typer.Typer) -> None:
 
 
 @app.callback()
+@listed(Task.START, 4)
+@habits.hints(
+    {"kill stop pause partition switchover": "a drill by its name: haop drill run NAME; all: haop drill list"}
+)
 def group() -> None:
     """Cause a failure on purpose, and measure its effect on clients."""
 
 
 @app.command()
+@Policy(also_on=(), lock="needs etcd", destroys=True, in_copied_folder="runs", traits=())
 @runs_drills
 def failover(
     ctx: typer.Context,
@@ -71,6 +78,7 @@ def failover(
 
 
 @app.command()
+@Policy(also_on=(), lock="needs etcd", destroys=True, in_copied_folder="runs", traits=())
 @runs_drills
 def run(
     ctx: typer.Context,
@@ -100,6 +108,7 @@ def run(
 
 
 @app.command()
+@Policy(also_on=("protected container",), lock="needs etcd", destroys=False, in_copied_folder="runs", traits=())
 @runs_drills
 def restore(ctx: typer.Context, *, options: RunOptions) -> None:
     """Prove that the backups can be restored.
@@ -126,6 +135,7 @@ def restore(ctx: typer.Context, *, options: RunOptions) -> None:
 
 
 @app.command()
+@Policy(also_on=(), lock="needs etcd", destroys=True, in_copied_folder="runs", traits=())
 @runs_drills
 def suite(
     ctx: typer.Context,
@@ -154,6 +164,13 @@ def suite(
 
 
 @app.command()
+@Policy(
+    also_on=("protected container",),
+    lock="needs etcd",
+    destroys=False,
+    in_copied_folder="checks configuration",
+    traits=(),
+)
 def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False) -> None:
     """Repair the cluster after an interrupted drill.
 
@@ -182,5 +199,5 @@ def heal(ctx: typer.Context, yes: YesOption = False, as_json: JsonOption = False
 
 
 app.command("follower")(follow.drill)
-history.register(app)
-alert.register(app)
+history.add_to_group(app)
+alert.add_to_group(app)

@@ -9,15 +9,17 @@ from haop.cli.drill.run import Fault
 from haop.cli.opening import load_project, open_cluster
 from haop.cli.options import JsonOption
 from haop.cli.output import show
+from haop.cli.policy import Policy
 from haop.errors import Refused
 
 
-def register(app: typer.Typer) -> None:
+def add_to_group(app: typer.Typer) -> None:
     app.command("list")(list_drills)
     app.command()(history)
     app.command("show")(show_drill)
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
     """List the drills.
 
@@ -40,6 +42,7 @@ def list_drills(ctx: typer.Context, as_json: JsonOption = False) -> None:
     show(catalogue(open_cluster(ctx), get_args(Fault)), as_json)
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def history(
     ctx: typer.Context,
     as_json: JsonOption = False,
@@ -85,6 +88,7 @@ def history(
         raise typer.Exit(3)
 
 
+@Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
 def show_drill(
     ctx: typer.Context,
     drill: Annotated[str, typer.Argument(metavar="[ID]", help="Id of the drill, or the beginning of its id.")] = "last",

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TypeVar
 
-from haop.core.engines.base import Distributed, Engine
+from haop.core.engines.base import Distributed, Engine, LockNeeds
 from haop.core.project import CONFIG, ENV, Event, Project, audit, guard_hold, locks, migration
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Stage
@@ -34,6 +34,7 @@ class _Locks:
     project: Project
     engine: Engine | None
     command: str
+    needs: LockNeeds
     holds_guard: bool
     opened: ExitStack = field(default_factory=ExitStack)
 
@@ -49,7 +50,7 @@ class _Locks:
         except DeadlineExceeded as error:
             raise Refused(error.message, hint=error.hint) from error
         if isinstance(self.engine, Distributed):
-            self.opened.enter_context(self.engine.cluster_lock(self.command))
+            self.opened.enter_context(self.engine.cluster_lock(self.command, self.needs))
 
     def release(self) -> None:
         self.holds_guard = self.holds_guard and bool(guard_hold.ACTING.command(self.project))
@@ -60,7 +61,9 @@ _held: list[_Locks] = []
 
 
 @contextmanager
-def held(project: Project, engine: Engine | None, command: str, *, replacing: bool = False) -> Iterator[None]:
+def held(
+    project: Project, engine: Engine | None, command: str, *, replacing: bool = False, needs: LockNeeds = "needs etcd"
+) -> Iterator[None]:
     """Hold the locks that keep other commands from changing the cluster while the context is open.
 
     With a `Distributed` engine, they also exclude the commands of other machines.
@@ -72,7 +75,7 @@ def held(project: Project, engine: Engine | None, command: str, *, replacing: bo
         Refused: another command is running, or the guard's action does not end.
     """
     takes_writes = not project.spec.follows and pairing.stage_of(project.records) in {None, Stage.SOURCE}
-    own = _Locks(project, engine, command, holds_guard=replacing or not takes_writes)
+    own = _Locks(project, engine, command, needs, holds_guard=replacing or not takes_writes)
     _held.append(own)
     try:
         with own.opened:

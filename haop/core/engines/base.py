@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Protocol, TypeAlias, TypeVar, runtime_checkable
+from typing import Literal, Protocol, TypeAlias, TypeVar, runtime_checkable
 
 from haop.model.finding import Finding
 from haop.model.lsn import Lsn
@@ -26,6 +26,13 @@ SETTLED_SECONDS = 5.0
 REJOIN_SECONDS = 300.0  # time for a node to replay, or to be rewound, before it streams
 # Called with each event ("fenced", "promoted", ...) and its node, as soon as it has happened.
 EventCallback: TypeAlias = Callable[[str, str], None]
+
+# What a command needs to take the lock of a cluster over several hosts.
+LockNeeds: TypeAlias = Literal[
+    "needs etcd",
+    "etcd may be down",  # the command may start before etcd does
+    "etcd may be full",  # or down; the command writes nothing there
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -207,7 +214,7 @@ class Replicating(Engine, Protocol):
 class Distributed(Replicating, Protocol):
     """An engine over several hosts, which fails over by itself and has several operators."""
 
-    def cluster_lock(self, command: str) -> AbstractContextManager[None]:
+    def cluster_lock(self, command: str, needs: LockNeeds) -> AbstractContextManager[None]:
         """Exclude haop commands on other machines from changing the cluster while the context is open.
 
         Raises:

@@ -16,22 +16,20 @@ from haop.features import feature_modules
 from haop.model.finding import Finding, Severity
 from haop.model.hint import OnlyUp, commands_of, only_up
 
-ALWAYS_ALLOWED = frozenset({"down", "logs", "events"})
-
 
 @dataclass(frozen=True, slots=True)
 class Unfinished:
     """An operation that was begun and is not complete. The hint of its finding names the command that completes it."""
 
     finding: Finding
-    own_commands: Collection[str] = ()  # only these and `ALWAYS_ALLOWED` may change the cluster; none: all may
+    own_commands: Collection[str] = ()  # only these may change the cluster; none: all may
     allows_reading: bool = True  # whether other commands may read the cluster
     includes_up: bool = False  # its command does what `haop up` does, which is allowed but would not complete it
 
     def allows(self, command: str, *, changing: bool) -> bool:
         """Return whether a command may run while this operation is unfinished; `changing`: it changes the cluster."""
         is_open = not self.own_commands or (self.allows_reading and not changing)
-        return is_open or command in ALWAYS_ALLOWED or command in self.own_commands
+        return is_open or command in self.own_commands
 
 
 def find(project: Project) -> Iterator[Unfinished]:
@@ -43,7 +41,7 @@ def find(project: Project) -> Iterator[Unfinished]:
             yield from source(project)
         except Damaged as error:
             finding = Finding(code="record-damaged", severity=Severity.WARNING, message=error.message, hint=error.hint)
-            yield Unfinished(finding, ALWAYS_ALLOWED)
+            yield Unfinished(finding, {"down"})
 
 
 def require_allowed(project: Project, command: str, *, changing: bool = False) -> None:

@@ -166,7 +166,7 @@ def _show_plan(planned: MovePlan, operator: Operator) -> None:
 
 
 def _locked(cluster: Cluster) -> AbstractContextManager[None]:
-    return command_lock.held(cluster.project, cluster.engine, "move")
+    return command_lock.held(cluster.project, cluster.engine, "move", needs="etcd may be down")
 
 
 def _options(nodes: int | None, hosts: Sequence[str]) -> InitOptions:

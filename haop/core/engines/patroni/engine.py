@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from haop.core.engines import discarded_wal
-from haop.core.engines.base import EventCallback, ignore_event
+from haop.core.engines.base import EventCallback, LockNeeds, ignore_event
 from haop.core.engines.nodes import await_final_record, await_replay
 from haop.core.engines.patroni import (
     converge,
@@ -35,9 +35,6 @@ from haop.model.settings import Restarts
 from haop.model.status import ClusterStatus
 from haop.system.progress import NO_PROGRESS, Progress
 
-# Commands that may start before etcd does, or stop it.
-_WITHOUT_ETCD = {"up", "down", "render", "move", "failover", "upgrade"}
-
 
 class PatroniEngine(PatroniNodes):
     """A `Distributed` engine that fails over by itself, with a quorum of etcd members."""
@@ -50,12 +47,12 @@ class PatroniEngine(PatroniNodes):
         return (*findings.findings(self, status), *findings.differences(self, status))
 
     @contextmanager
-    def cluster_lock(self, command: str) -> Iterator[None]:
+    def cluster_lock(self, command: str, needs: LockNeeds) -> Iterator[None]:
         """Hold the lock in etcd. If etcd does not run yet, `converge` takes it later."""
         self.lock = self.shared_lock(command)
-        if not (locked := self.lock.acquire()) and command not in {"down", "render"}:
+        if not (locked := self.lock.acquire()) and needs != "etcd may be full":
             findings.require_no_space_alarm(self)
-        if not locked and command not in _WITHOUT_ETCD:
+        if not locked and needs == "needs etcd":
             raise Refused(
                 "no member of etcd answers, or they have no majority",
                 hint=Hint("haop status; start them: haop up", "up"),

@@ -1,0 +1,32 @@
+"""Every command declares its policy."""
+
+from dataclasses import MISSING, fields
+
+import pytest
+import typer
+
+from haop.cli.app import app
+from haop.cli.policy import Policy, When
+from tests.releases.names import commands
+
+pytestmark = pytest.mark.quick
+
+RUNNABLE = {
+    name.removeprefix("haop "): command
+    for name, command in commands(typer.main.get_command(app))
+    if getattr(command, "invoke_without_command", True)
+}
+
+
+def test_every_command_declares_its_policy():
+    assert [name for name, command in RUNNABLE.items() if not hasattr(command.callback, "policy")] == []
+
+
+def test_no_field_of_a_policy_has_a_default():
+    assert {(field.default, field.default_factory) for field in fields(Policy)} == {(MISSING, MISSING)}
+
+
+def test_a_condition_names_only_parameters_of_its_command():
+    for name, command in RUNNABLE.items():
+        if isinstance(when := Policy.of(command.callback).destroys, When):
+            assert {*when.given, *when.unless} <= {parameter.name for parameter in command.params}, name
