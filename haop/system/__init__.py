@@ -1,4 +1,4 @@
 """The operating system: time, waiting, signals, programs, processes, users and files.
 
-The modules are independent tools; `programs.py` and `waiting.py` are the most used.
+The modules are independent tools. Begin with `programs.py` and `waiting.py`, which are the most used.
 """

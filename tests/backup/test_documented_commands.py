@@ -254,7 +254,7 @@ def test_documented_backup_commands_work(folder):
 
 @pytest.mark.quick
 def test_the_other_documented_commands_have_tests():
-    tests = "".join(path.read_text() for path in Path(__file__).parents[1].glob("*/test_*.py"))
+    tests = "".join(path.read_text() for path in Path(__file__).parents[1].rglob("test_*.py"))
     assert {*ELSEWHERE} <= {*recipes(*PAGES)}
     assert [name for name in ELSEWHERE.values() if f"def {name}(" not in tests] == []
 

@@ -251,15 +251,17 @@ def test_unknown_path_or_name_is_detected(text: str) -> None:
 
 def test_architecture_page_draws_the_layers_that_the_linter_checks() -> None:
     drawing = (DOCS / "architecture.md").read_text().split("## Layers")[1].split("```")[1]
-    drawn = [line[len("commands") :].split() for line in drawing.splitlines()[1:] if line]
-    contract = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"][0]
-    assert [["__main__"], *drawn] == [layer.split(" | ") for layer in contract["layers"]]
+    lines = [re.split("  +", line) for line in drawing.splitlines()[1:] if line]
+    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
+    layers = {each["containers"][0]: " > ".join(each["layers"]) for each in contracts if "containers" in each}
+    drawn = {f"haop.{name}": within[0].replace(", ", " | ") for name, _, *within in lines if within}
+    assert {"haop": " > ".join(["__main__", *(name.replace(", ", " | ") for name, *_ in lines)]), **drawn} == layers
 
 
-def test_architecture_page_names_every_package() -> None:
-    text = (DOCS / "architecture.md").read_text()
-    packages = [path for path in (ROOT / "haop").iterdir() if not path.name.startswith("_") and path.suffix != ".typed"]
-    assert not [path.name for path in packages if f"`haop/{path.name}{'/' if path.is_dir() else ''}`" not in text]
+def test_every_package_says_where_to_begin_reading() -> None:
+    packages = sorted((ROOT / "haop").glob("*/__init__.py"))
+    assert 10 < len(packages) <= 18, "the architecture page draws them on one screen"
+    assert [path.parent.name for path in packages if "Begin with" not in " ".join(path.read_text().split())] == []
 
 
 def test_every_command_in_a_hint_or_a_message_exists_with_its_options() -> None:

@@ -566,7 +566,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "addons/logical/findings.py",
         "core/engines/patroni/lag.py",
     )
-    status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "pooler"))
+    status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "addons/pooler"))
     raised = finding_codes("core/engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)
     assert len(raised) > 20
     assert raised - {"restart-needed", "pooler-prepared-statements", "disk-short", "certificate-ends"} == {
