@@ -14,6 +14,7 @@ from haop.core.operations import desired_configuration, status
 from haop.core.project import CONFIG, ENV, Edit, Project, audit, config_file, env_file, toml_text
 from haop.errors import BadConfiguration, HaopError, NoPrimary, Refused
 from haop.model.config.sections import SERVER_ENV
+from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus
 from haop.steps.drift import alter_system, findings, reading
 from haop.steps.drift.comparison import Drift
@@ -60,6 +61,7 @@ def up_with_edits(
 
     Raises:
         Refused: the nodes could not run with these edits; `haop.toml` is unchanged.
+        HaopError: also if the nodes have got a new image, and could not run with the other edits.
     """
     if not cluster.deployment.manages_nodes:
         return cluster, start(cluster)
@@ -112,9 +114,24 @@ def _is_running(observed: ClusterStatus | None) -> bool:
 
 
 def _apply(cluster: Cluster, edits: _Edits, operator: Operator, start: Start) -> tuple[Cluster, status.Assessment]:
-    if edits.image:  # first, because a setting may need a library of that image
-        start(cluster)
-        cluster, edits = _with_image(_reopened(cluster), edits, operator)
+    if not edits.image:
+        return _apply_configuration(cluster, edits, operator, start)
+    start(cluster)
+    before = _reopened(cluster)
+    cluster, edits = _with_image(before, edits, operator)  # first, because a setting may need a library of that image
+    try:
+        return _apply_configuration(cluster, edits, operator, start)
+    except Refused as error:
+        if node_image(cluster.project.spec) == node_image(before.project.spec):
+            raise
+        # The exit code of a refusal promises that nothing has changed.
+        message = f"the nodes have the new image, but not the other edits: {error.message}"
+        raise HaopError(message, hint=error.hint) from None
+
+
+def _apply_configuration(
+    cluster: Cluster, edits: _Edits, operator: Operator, start: Start
+) -> tuple[Cluster, status.Assessment]:
     if not (lines := edits.lines(cluster.project.spec.application.service)):
         assessment = start(cluster)
         _remember(cluster, assessment, edits)

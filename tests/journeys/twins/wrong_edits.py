@@ -45,6 +45,8 @@ def _correct_after_crash(twin: Twin, name: str, wrong: str, right: str, code: in
     if Difference.SERVICE_EDITED in twin.differences:
         twin.await_protection()
         twin.restore_haops_folder()
+        if "--carry-edits" in twin.eventually("haop status"):  # an earlier step's image would reach the nodes first
+            twin.remedy(Difference.SERVICE_EDITED, "up --carry-edits")
         config = twin.run(f"cat {CLUSTER}/haop.toml")
         with edited_service(twin, is_deployed=False) as edited:
             edited["command"] += f" -c {name}={wrong}"

@@ -209,9 +209,13 @@ def test_new_build_reaches_the_nodes_before_the_setting_that_needs_it(shop):
     dockerfile = 'FROM postgres:17\nRUN cd "$(pg_config --pkglibdir)" && cp auto_explain.so added.so\n'
     (stack.folder / "image/Dockerfile").write_text(dockerfile)
     stack.edit("image: postgres:17\n    restart", "build: image\n    restart")
-    stack.edit("-c config_file", "-c shared_preload_libraries=added -c config_file")
+    stack.edit("-c config_file", "-c shared_preload_libraries=misspelt -c config_file")
     shop.deploy()
     assert shop.notes().keys() == {"image-changed", "service-edited"}
+    assert "the nodes have the new image, but not the other edits" in shop.script("up --carry-edits --yes", 1)
+    assert (shop.notes().keys(), "misspelt" in shop.toml.read_text()) == ({"service-edited"}, False)
+    stack.edit("=misspelt", "=added")
+    shop.deploy()
     shop.script("up --carry-edits --yes")
     assert (shop.notes(), stack.await_sql("SHOW auto_explain.log_format")) == ({}, "text")
 
