@@ -50,6 +50,21 @@ keep_for_schedule() {
 
 expired_backups() { retention "$periodic" | awk '$2 == "doomed" { print $1 }'; }
 
+# Prints "backup ID RETENTION END" for the backups of all histories, as the schedule's next prune would see them. The
+# snapshots of the application's files expire by this.
+print_retention() {
+    echo "place $repository"
+    if [ -z "$HAOP_KEEP" ]; then return; fi
+    HAOP_KEEP=$(keep_for_schedule)
+    periodic=$(periodic_backups)
+    retention_with_ends
+    for history in $(former_histories); do use_history "former/$history"; retention_with_ends; done
+}
+
+retention_with_ends() {  # of one history
+    { retention "$periodic"; list_backups; } | awk 'NF == 4 { fate[$1] = $2; next } { print "backup", $1, ($1 in fate ? fate[$1] : "window"), $7 }'
+}
+
 prune() {
     if [ -z "$HAOP_KEEP" ]; then return; fi
     if [ "$unmanaged" ] && ! is_examined_server 2>/dev/null; then

@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime, timedelta
 
 import pytest
 
+from haop.backup.files import retention
 from haop.backup.repository import parse
 from haop.cli.output import backup as output
 from haop.core.project import load_folder
@@ -63,6 +64,11 @@ class Calendar:
         """Prune, and return the days of the remaining backups of all histories."""
         assert self.run("prune", "doomed", **variables) == self.run("prune", **variables)
         return sorted(str(date.fromisoformat(path.name[:8])) for path in self.home.rglob("*.info"))
+
+    def retention(self):
+        """Return for the day of each backup whether the file snapshots after it must stay."""
+        found = retention.parse(self.run("retention").splitlines())
+        return {str(datetime.fromtimestamp(each.ended, UTC).date()): each.has_later_wal for each in found}
 
     def state(self, *within):
         return parse(self.run(*within, "state", "alone").splitlines())
@@ -163,3 +169,24 @@ def test_the_turns_go_on_after_an_upgrade(folder):
     calendar.add("2024-06-01")
     assert calendar.prune()[:-2] == ["2024-03-01", "2024-04-01"]
     assert not former.exists()
+
+
+def test_file_snapshots_stay_as_long_as_the_databases_wal(folder):
+    calendar = Calendar(folder, "keep_monthly = 1")
+    days = [*map(str, days_from("2024-02-01", 12))]
+    calendar.add(*days)
+    calendar.mark("2024-02-03", "keep")
+    alone = {"2024-02-01": False, "2024-02-03": False}
+    assert calendar.retention() == dict.fromkeys(days, True) | alone  # expired backups still have their WAL
+    calendar.prune()
+    assert calendar.retention() == dict.fromkeys(days[4:], True) | alone
+    calendar.run("switch", "7002")
+    calendar.add("2024-02-13")
+    assert calendar.retention() == dict.fromkeys([*days[4:], "2024-02-13"], True) | alone
+
+
+def test_a_jump_of_the_clock_expires_no_file_snapshots(folder):
+    calendar = Calendar(folder, "keep_monthly = 2")
+    calendar.add(*days_from("2024-02-01", 4))
+    calendar.today = "2034-01-01"
+    assert [*calendar.retention().values()] == [True] * 4

@@ -4,7 +4,7 @@ import platform
 from dataclasses import replace
 
 from haop.backup.config import archive_with_files
-from haop.backup.files import findings, jobs, mounts, pause
+from haop.backup.files import findings, jobs, mounts, pause, retention
 from haop.backup.files.protocol import Repair
 from haop.backup.files.records import Status
 from haop.backup.files.status import StatusStore
@@ -57,7 +57,7 @@ def prune(cluster: Cluster, operator: Operator) -> int:
     if not (task := _task(cluster, operator)) or pause.is_paused(cluster):
         return 0
     with operator.step("remove expired snapshots of the files") as report:
-        return task.prune(report)
+        return task.prune(lambda: retention.of_cluster(cluster), report)
 
 
 def verify(cluster: Cluster, operator: Operator) -> list[str]:

@@ -82,13 +82,21 @@ class Taken:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RetainedBackup:
+    """A backup of the database that exists."""
+
+    id: str
+    ended: float
+    has_later_wal: bool  # else the database can be restored to this backup, but not to the time after it
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Prune:
     """Remove the expired snapshots. The result is their number."""
 
     keep_seconds: float
-    minimum: int  # of the database's backups
-    moments: tuple[float, ...] | None  # that stay beyond `keep_seconds`; None: the backups in `BACKUPS` decide
-    held: tuple[float, ...] = ()  # further such moments: the last ones at which mounts had their files
+    backups: tuple[RetainedBackup, ...] = ()  # none: they are on another machine
+    moments: tuple[float, ...] = ()  # further times whose snapshots stay beyond `keep_seconds`
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
-from haop.backup.files import pause
+from haop.backup.files import pause, retention
 from haop.backup.files.records import Status
-from haop.backup.files.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST, Task, versions, wal_position
+from haop.backup.files.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST, Retained, Task, versions, wal_position
 from haop.core.cluster import Cluster
 from haop.core.state.records import pairing
 from haop.system.clock import scaled
@@ -22,10 +22,17 @@ def supervise(cluster: Cluster, until: threading.Event) -> None:
     while not until.wait(scaled(_LOOK_SECONDS)):
         stage = pairing.stage_of(cluster.project.records)
         if (stage is None or stage.claims_writes) and (task := Task.of(cluster)):
-            run_due_jobs(task, lambda: wal_position(cluster), partial(pause.is_paused, cluster))
+            run_due_jobs(
+                task,
+                lambda: wal_position(cluster),
+                partial(pause.is_paused, cluster),
+                partial(retention.of_cluster, cluster),
+            )
 
 
-def run_due_jobs(task: Task, position: Callable[[], str], is_paused: Callable[[], bool] = bool) -> None:
+def run_due_jobs(
+    task: Task, position: Callable[[], str], is_paused: Callable[[], bool] = bool, retained: Retained = tuple
+) -> None:
     """Look for new mounts, and run each job that is due. A failure is logged, and is in the status."""
     if task.status.members and task.status.read().machine != task.selection.machine:
         return  # while this machine was off, another has taken over, or the backup was turned off
@@ -39,7 +46,7 @@ def run_due_jobs(task: Task, position: Callable[[], str], is_paused: Callable[[]
             task.take_snapshot(position, _ignore)
     if PRUNE in due:
         with tolerated("expired snapshots of the application's files were not removed"):
-            task.prune(_ignore)
+            task.prune(retained, _ignore)
     if TEST in due:
         with tolerated("the snapshots of the application's files were not tested"):
             task.check(_ignore, reads_all=False)

@@ -19,7 +19,6 @@ from haop.backup.files import deployed, emptied, jobs, mounts
 from haop.backup.files.jobs import FileRepository
 from haop.backup.files.manifest import Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
-    BACKUPS,
     HOST,
     NAME,
     PAIRED,
@@ -29,6 +28,7 @@ from haop.backup.files.protocol import (
     WAL_POSITION,
     Check,
     Prune,
+    RetainedBackup,
     Take,
     Taken,
 )
@@ -48,6 +48,7 @@ DAY = 24 * 3600
 SNAPSHOT, INCOMPLETE, PRUNE, TEST = "snapshot", "incomplete", "prune", "test"  # the keys of `Status.problems`
 
 Report = Callable[[str], None]
+Retained = Callable[[], tuple[RetainedBackup, ...]]  # see `retention.of_cluster`
 Listed = Sequence[Mapping[str, Any]]  # containers
 
 
@@ -162,17 +163,21 @@ class Task:
         )
         return taken
 
-    def prune(self, report: Report) -> int:
+    def prune(self, retained: Retained, report: Report) -> int:
         """Remove the snapshots that no backup of the database and no emptied mount needs, and return their number."""
         before = self.status.read()
         held = {each.at for each in (*before.emptied, *before.contents, *emptied.of_names(before.filled))}
-        removed, archive, folder = 0, self.archive, self.selection.repository
+        removed, keep_seconds = 0, self.archive.keep_seconds
         with self._recording(PRUNE):
-            if archive.keep_seconds is not None and REHEARSAL not in self.tags and emptied.UNKNOWN not in held:
-                backups = {folder: BACKUPS} if folder and not self.status.members else {}
-                moments = None if backups else _possible_backups(archive, time.time())
-                job = Prune(keep_seconds=archive.keep_seconds, minimum=archive.minimum, moments=moments, held=(*held,))
-                removed = self.repository.run(job, int, report, read_only=backups)
+            if keep_seconds is not None and REHEARSAL not in self.tags and emptied.UNKNOWN not in held:
+                if self.status.members or not self.selection.repository:
+                    job = Prune(
+                        keep_seconds=keep_seconds, moments=(*_possible_backups(self.archive, time.time()), *held)
+                    )
+                    removed = self.repository.run(job, int, report)
+                elif backups := retained():
+                    job = Prune(keep_seconds=keep_seconds, backups=backups, moments=(*held,))
+                    removed = self.repository.run(job, int, report)
         self.status.update(lambda status: replace(status, pruned_at=time.time()))
         return removed
 

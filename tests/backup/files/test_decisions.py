@@ -83,20 +83,6 @@ def test_prune_changes_no_restore_that_the_database_still_has(times, since, mome
     assert sum(each.ended < since for each in left) <= 2 * len(moments) + 2
 
 
-@pytest.mark.parametrize(
-    ("days", "since", "start"),
-    [
-        ([1, 20, 29, 30, 31, 32, 33], 30.5, 30),
-        ([30, 31, 32, 33], 900, 30),  # the clock has jumped, and the database has kept its backups
-        ([1, 10, 20], 50, 10),
-        ([40], 10, 10),  # a promoted follower's backups begin late
-    ],
-)
-def test_snapshots_stay_as_long_as_the_databases_wal(days, since, start):
-    backups = {str(each): each * DAY for each in days}
-    assert maintenance.window_start(backups, {"1", "10", "20", "29"}, since * DAY, 2) == start * DAY
-
-
 FRESH = Status(taken_at=NOW - 60, checked_at=NOW, pruned_at=NOW, selection="mounts", versions={"app": "1", "job": "1"})
 
 

@@ -29,7 +29,7 @@ def test_prune_in_a_store_keeps_the_snapshot_of_a_held_moment(files):  # noqa: F
     for _ in range(3):
         files.take()
 
-    assert files.repository.run(Prune(keep_seconds=EXPIRED, minimum=1, moments=(), held=(held,)), int, print) == 1
+    assert files.repository.run(Prune(keep_seconds=EXPIRED, moments=(held,)), int, print) == 1
 
     listing = restore.list_snapshots(files.repository, datetime.fromtimestamp(held, UTC), NO_PROGRESS)
     oldest, site = listing.snapshots[0], files.folder.with_name("new")

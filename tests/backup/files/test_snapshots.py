@@ -8,12 +8,16 @@ import sqlite3
 import subprocess
 import threading
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
 import pytest
 
-from haop.core.project import toml_text
+from haop.backup.files.records import STATUS
+from haop.backup.service import BackupService
+from haop.core.cluster import Cluster
+from haop.core.project import load, toml_text
 from haop.system.waiting import wait_until
 from tests.backup.files.application import APP_USER, add_application, described, fill, uploads, write
 from tests.steps.protect.stack import DATA, HAOP, plain
@@ -344,3 +348,15 @@ def test_snapshots_expire_with_the_backups(stack):
     assert len(before & snapshots(stack)) <= 4  # around the kept backup, and the one that has passed a test
     assert restored(stack, "uploads/kept", "--to-name", kept).read_text() == "yes"
     assert stack.docker("ps", "--all", "--quiet", "--filter", f"name={stack.project.name}-file") == ""
+
+
+def test_the_guard_removes_the_snapshots_of_backups_that_the_service_has_pruned(stack):
+    configure(stack, files_every="1h", keep="1s", minimum=1, keep_weekly=0, keep_monthly=0)
+    for _ in range(5):
+        stack.haop("backup", "--full")
+    cluster, before = Cluster.of(load(stack.project)), snapshots(stack)
+    assert BackupService.of(cluster).run("prune")
+
+    STATUS.write(cluster.project, replace(STATUS.read(cluster.project), pruned_at=0))
+
+    wait_until(lambda: before - snapshots(stack), deadline=180, pause=1, waiting_for="the guard's prune")

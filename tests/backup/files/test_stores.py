@@ -88,7 +88,7 @@ def test_locked_store_gets_snapshots_without_locks_or_pruning(files, store):
 
     assert files.take().refuses_deletion
 
-    assert files.repository.run(Prune(keep_seconds=0, minimum=1, moments=()), int, print) == 0
+    assert files.repository.run(Prune(keep_seconds=0), int, print) == 0
     assert files.repository.run(Check(reads_all=False), str, print) == ""
     assert store.overwrites == []
     assert [name for name in store.contents(f"{BUCKET}/shop") if "/locks/" in name] == []

@@ -3,11 +3,9 @@
 import socket
 import time
 from bisect import bisect
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
-from pathlib import Path
+from collections.abc import Sequence
 
-from haop.backup.files.protocol import BACKUPS, NAME, Check, Prune, Repair, Snapshot
+from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot
 from haop.backup.files.worker.restic import FAILED, Restic
 from haop.errors import HaopError
 
@@ -19,37 +17,20 @@ def prune(restic: Restic, job: Prune) -> int:
     """Remove the expired snapshots and their data, and return their number."""
     if restic.backend.refuses_deletion or not (snapshots := restic.snapshots()):
         return 0
-    since = time.time() - job.keep_seconds
-    backups, standalone = _database_backups() if job.moments is None else ({}, set())
+    backups = {each.id: each.ended for each in job.backups}
     if backups:
-        since = window_start(backups, standalone, since, job.minimum)
-    elif job.moments is None:
-        return 0  # their disk may not be mounted
+        since = min([time.time() - job.keep_seconds, *(each.ended for each in job.backups if each.has_later_wal)])
     else:
         since = min(time.time(), snapshots[-1].began) - job.keep_seconds - _LONGEST_GAP_SECONDS
     unnamed = [each for each in snapshots if each.tags.get(NAME) not in backups]
     if not (restic.backend.folder and backups):  # another cluster's backups never expire, and are not known here
         unnamed = [each for each in unnamed if each.cluster_id == socket.gethostname()]
-    moments = [*(job.moments or backups.values()), *job.held]
+    moments = [*backups.values(), *job.moments]
     ids = [each.id for each in expired(snapshots, since, moments) if each in unnamed]
     if ids:
         restic.run("forget", *ids)
     restic.run("prune", "--max-repack-size=256M" if restic.backend.folder else "--max-unused=10%")
     return len(ids)
-
-
-def window_start(backups: Mapping[str, float], standalone: Collection[str], since: float, minimum: int) -> float:
-    """Return the time from which the database may be restorable to any moment. Pure.
-
-    Args:
-        backups: the times of its backups, by ID. After a jump of the clock they outlast `keep`.
-        standalone: the IDs of those that stay without their later WAL, once they are older than `keep`.
-        since: the start of `keep`.
-        minimum: the number of backups that stay in any case.
-    """
-    times = sorted(backups.values())
-    by_rule = times[max(0, min(bisect(times, since) - 1, len(times) - minimum))]
-    return min(since, by_rule, *(time for name, time in backups.items() if name not in standalone))
 
 
 def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float]) -> list[Snapshot]:
@@ -88,23 +69,3 @@ def repair(restic: Restic, job: Repair) -> bool:
     if packs := [pack for each in summaries for pack in each.get("broken_packs") or ()]:
         restic.run("repair", "packs", *packs)
     return True
-
-
-def _database_backups() -> tuple[dict[str, float], set[str]]:
-    """Return when each backup has ended, and those that prune.sh keeps alone; also from before an upgrade."""
-    times, standalone = dict[str, float](), set[str]()
-    for folder in (Path(BACKUPS), *Path(BACKUPS).glob("former/*")):
-        tests_fail = _words(folder / "untried") or _words(folder / "unsound")  # then all later WAL is held
-        marks = ("drilled", "periodic", *([] if tests_fail else ["tried"]))
-        standalone |= {word for name in marks for word in _words(folder / name)}
-        for path in sorted(folder.glob("backups/*.info"), reverse=True):
-            with suppress(ValueError):
-                _, parent, _, _, _, _, ended = _words(path)[:7]
-                times[path.stem] = float(ended)
-                if path.stem in standalone or path.with_suffix(".keep").exists():
-                    standalone |= {path.stem, parent}
-    return times, standalone
-
-
-def _words(path: Path) -> list[str]:
-    return path.read_text(encoding="utf-8", errors="replace").split() if path.is_file() else []
