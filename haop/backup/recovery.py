@@ -4,10 +4,10 @@ from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Self
+from typing import NamedTuple, Self
 
 from haop.agent import maintenance
-from haop.backup import choice, clock_steps, other_machine, previous_version
+from haop.backup import choice, clock_steps, index_repair, other_machine, previous_version
 from haop.backup.before import CommitReader
 from haop.backup.choice import Choice, Route, Target
 from haop.backup.config import Archive
@@ -32,6 +32,14 @@ class Audit:
 
     indexes_valid: bool  # pg_amcheck found no corrupt index
     lines: tuple[str, ...]  # the query's result, columns separated by "|"
+
+
+class StagingDisk(NamedTuple):
+    """The size of recovered data, and the disk that has them."""
+
+    used_bytes: int
+    free_bytes: int
+    size_bytes: int
 
 
 class Recovery:
@@ -66,6 +74,9 @@ class Recovery:
         self.databases: list[tuple[str, str]] = []
         self.settings: dict[str, str] = {}
         self.has_sequences = False
+        self.indexes = index_repair.IndexRepair()
+        self.disk: StagingDisk | None = None
+        self.is_of_this_machine = False  # the backups are those of the cluster that runs here
         self._damaged: set[str] = set()
         self._archive_lag: str | None = None
         self.choice = self._choose()
@@ -89,7 +100,7 @@ class Recovery:
                 except Refused as error:
                     refusals.append(error)
                 else:
-                    recovery.accept_loss = accept_loss
+                    recovery.accept_loss, recovery.is_of_this_machine = accept_loss, True
                     return recovery
         refusal = other_machine.with_move_hint(refusals[0], target, cluster.project.spec)
         raise other_machine.with_hint(refusal, target, pairing.PAIRING.read_if_intact(cluster.project.records))
@@ -282,15 +293,19 @@ class Recovery:
         return Audit(state == "whole", tuple(lines))
 
     def stage(self, node: str, progress: Progress, *purpose: str) -> None:
-        """Recover a backup next to a node's data directory, and check the result before it replaces that directory.
+        """Recover a backup next to a node's data directory, and check and repair the result before it is installed.
 
         Raises:
             Refused: a database cannot be opened; the recovered data are deleted.
         """
         with progress.step(f"recover {self.route.title}") as say:
-            lines = b"".join(self.run(say, *purpose, node=node)).decode().splitlines()
+            repair = index_repair.script(), "here" if self.is_of_this_machine else "elsewhere"
+            lines = b"".join(self.run(say, *purpose, *repair, node=node)).decode().splitlines()
         unopened = []
         for kind, *words in map(str.split, lines):
+            if kind == "disk":
+                self.disk = StagingDisk(*(1024 * int(word) for word in words))
+                continue
             names = [bytes.fromhex(word[1:]).decode(errors="replace") for word in words]
             if kind == "unopened":
                 unopened.append(f"the database {names[0]!r} cannot be opened in the restored copy")
@@ -307,14 +322,20 @@ class Recovery:
                 self.settings[names[0]] = names[1]
             elif kind == "disabled":
                 self._warn(f"the subscription {names[0]!r} is disabled in the copy")
+            else:
+                self.indexes.read(kind, names)
         if unopened and not self.accept_loss:
-            _discard(self.service, node)
+            self.discard(node)
             hint = (
                 "it was being dropped then; to find that commit for --before: haop backup changes; "
                 "or do without it: --accept-loss"
             )
             raise Refused(f"cannot restore {self.route.title}: {'; '.join(unopened)}", hint=hint)
         self.warnings += unopened
+
+    def discard(self, node: str) -> None:
+        """Delete the data that `stage` has recovered for a node."""
+        _discard(self.service, node)
 
     @property
     def remarks(self) -> list[str]:

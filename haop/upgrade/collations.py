@@ -25,7 +25,7 @@ def collations_in_use(cluster: Cluster, node: str, names: Sequence[str]) -> list
         login = replace(cluster.accounts.admin, database=name)
         with connected(cluster.runtime.endpoint(node), login, answer_seconds=300) as link:
             link.accept_any_bytes()
-            found += [Collation(name, *row) for row in link.execute(query("upgrade/collations"))]
+            found += [Collation(name, *row) for row in link.execute(query("used_collations"))]
     return found
 
 

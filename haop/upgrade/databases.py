@@ -17,7 +17,7 @@ _PROVIDERS = {"i": ("--locale-provider=icu", "--icu-locale"), "b": ("--locale-pr
 
 @dataclass(frozen=True, slots=True)
 class Collation:
-    """A collation that a database uses, as one node sees it; see `sql/collations.sql`."""
+    """A collation that a database uses, as one node sees it; see `used_collations.sql`."""
 
     database: str
     oid: int
@@ -115,7 +115,7 @@ def examine_primary(cluster: Cluster) -> Source:
     for database, link in sessions.each_database(cluster):
         for name, version in link.execute("SELECT extname::text, extversion FROM pg_extension"):
             extensions.setdefault((name, version), []).append(database)
-        collations += [Collation(database, *row) for row in link.execute(query("upgrade/collations"))]
+        collations += [Collation(database, *row) for row in link.execute(query("used_collations"))]
         unlogged += [f"{name} of {database}" for (name,) in link.execute(_UNLOGGED)]
     with sessions.on_primary(cluster) as link:
         cursor = link.execute(query("upgrade/cluster"), [[*OF_RESULTS]])

@@ -18,9 +18,9 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 # Makes the data directory HAOP_PLACE of a backup, and recovers it along a timeline until the record at an LSN. The
 # recovering server is isolated: it has no network, no jobs, and no subscriptions. Then, by its purpose:
 #
-#   primary NOTE            the data directory stays, as that of a stopped primary, with that note in its history file.
-#                           Prints the output of `list_problems` and `describe_data`
-#   separate NOTE           the same; its subscriptions lose their slots, whose changes belong to the original
+#   primary NOTE SQL PLACE  the data directory stays, as that of a stopped primary, with that note in its history file.
+#                           Prints the output of `list_problems`, `repair_indexes` and `describe_data`
+#   separate NOTE SQL PLACE the same; its subscriptions lose their slots, whose changes belong to the original
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
 #   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
@@ -89,9 +89,15 @@ assemble() {  # a data directory as it was when the backup was taken
     needed=$(backup_chain "$id" | cut -d ' ' -f 1)
     if [ -z "$needed" ]; then refuse "there is no backup $id"; fi
     rm -rf "$folder" "$folder.parts"
-    kib=$(space_for "$id") room=$(disk_space "${folder%/*}" | cut -d ' ' -f 1)
+    kib=$(space_for "$id")
+    # Production may write to this disk. The reserve is that of haop/restore/checks/room.py; disk_space has a container's.
+    room=$(disk_space "${folder%/*}" | awk -v needed="$kib" -v has_reserve="$unmanaged" '{
+        reserve = has_reserve != "" ? 0 : $2 < 20971520 ? $2 / 10 : 2097152
+        free = $1 - (reserve < needed ? reserve : needed)
+        printf "%.0f", (free > 0 ? free : 0)
+    }')
     if [ "$kib" -gt "$room" ]; then
-        refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB: free some space"
+        refuse "the restore needs $((kib / 1024)) MiB, and the disk has $((room / 1024)) MiB beside a reserve: free some space"
     fi
     if [ "$purpose" = audit ]; then  # an audit is never urgent; a small one finishes before it delays commits
         lower_priority
@@ -388,6 +394,7 @@ as_owner() { psql_in_copy -U "$owner" "$@"; }
 
 primary() {
     list_problems
+    if [ "${2:-}" ]; then repair_indexes "$2" "$3"; fi  # an older haop gives no SQL
     describe_data
     if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions
         maintain_copy -c 'UPDATE pg_subscription SET subenabled = false'
@@ -400,7 +407,7 @@ primary() {
 }
 
 separate() {
-    primary
+    primary "$@"
     if [ "$(maintain_copy -c "SELECT to_regrole('haop_roles')")" ]; then  # of a protected container; a node has its own
         sed -Ei '/^(wal_keep_size|summarize_wal|port|listen_addresses|(hba|ident)_file) |^(ssl|log|unix_socket)/d' "$private/auto.conf"
         checksums=$(maintain_copy -c 'SHOW data_checksums')
@@ -420,12 +427,14 @@ list_problems() {
 SELECT 'x' || encode(textsend(datname::text), 'hex'), regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g')
     FROM pg_database WHERE datallowconn OR datconnlimit = -2
 SQL
+    : >"$private/opened"
     while read -r name address; do
         if ! count=$(psql_in_copy -d "postgresql:///$address" -c "SELECT count(*) FROM pg_class WHERE relkind = 'S'" </dev/null 2>/dev/null); then
             echo "unopened $name"
-        elif [ "$count" != 0 ]; then
-            echo "sequences $name"
+            continue
         fi
+        echo "$name $address" >>"$private/opened"
+        if [ "$count" != 0 ]; then echo "sequences $name"; fi
     done <"$private/databases"
     maintain_copy -F ' ' -c "SELECT 'prepared', 'x' || encode(textsend(gid), 'hex'), 'x' || encode(textsend(database::text), 'hex') FROM pg_prepared_xacts"
 }
@@ -434,7 +443,9 @@ SQL
 #
 #   database NAME OWNER     the largest first
 #   setting NAME VALUE      a setting that the backup knows, unless it has the default
+#   disk USED FREE SIZE     in KiB, as plain numbers: the copy, and its disk
 describe_data() {
+    echo "disk $(du -sk "$folder" | cut -f 1) $(disk_space "$folder")"
     known=$(sed -nE 's/_xact/_transaction/; s/^(max_(connections|worker|prepared|locks)[a-z_]*) setting: */\1=/p' "$private/control")
     maintain_copy -F ' ' -v known="$known
 shared_preload_libraries=$libraries" <<'SQL' || true  # a damaged database has its own line

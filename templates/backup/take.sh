@@ -106,7 +106,7 @@ base_backup() {  # target_session_attrs, further options
 copy_server() {  # target_session_attrs, further options
     from=$1
     shift
-    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$label${unmanaged:+ unmanaged}" --no-sync "$@"
+    set -- --no-password --dbname "$(conninfo_of_any "$from")" --format tar --checkpoint fast --label "$label arch=$(uname -m)${unmanaged:+ unmanaged}" --no-sync "$@"
     rm -rf "$new"
     # The server spends less on compressing the data than on encrypting them for TLS, and with a worker it keeps
     # reading meanwhile. Not every build has zstd.

@@ -3,9 +3,9 @@
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from itertools import zip_longest
+from itertools import pairwise, zip_longest
 
 from haop.backup import choice
 from haop.backup.choice import Route, Target
@@ -22,6 +22,7 @@ class Choice:
     following: Snapshot | None = None
     until: float | None = None  # the target's time; None for an LSN, whose time only the WAL has
     is_exact: bool = False  # the snapshot was taken for the target
+    fuller: Snapshot | None = None  # the one before the largest loss of files, if it has more files
 
     @property
     def is_late(self) -> bool:
@@ -75,7 +76,7 @@ def at_time(snapshots: Sequence[Snapshot], time: float) -> Choice:
     """Choose the last snapshot that was complete at a time; else the first one."""
     index = max((index for index, each in enumerate(snapshots) if each.ended <= time), default=0)
     following = snapshots[index + 1] if index + 1 < len(snapshots) and snapshots[index].began < time else None
-    return Choice(snapshots[index], following, time)
+    return Choice(snapshots[index], following, time, fuller=_fuller(snapshots, snapshots[index]))
 
 
 def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repository, end: datetime) -> Choice:
@@ -91,18 +92,20 @@ def for_target(snapshots: Sequence[Snapshot], target: Target, backups: Repositor
             return at_time(snapshots, backups.ended.timestamp())
         followed = {each.tags.get(PREVIOUS) for each in snapshots}
         last = [each for each in snapshots if each.id not in followed][-1]
-        return Choice(last, until=max(end.timestamp(), last.ended))
+        return Choice(last, until=max(end.timestamp(), last.ended), fuller=_fuller(snapshots, last))
     route = choice.find_route(backups, target, end)
     if not target.name:
         limit = backups.ended.timestamp() if backups.ended else math.inf
         pairs = zip_longest(snapshots, snapshots[1:])
         earlier = [each.ended for each, following in pairs if each.began < limit and _precedes(each, following, route)]
         chosen = at_time(snapshots, max([_known_time(backups, route), *earlier]))
-        return Choice(chosen.snapshot, chosen.following)
+        return replace(chosen, until=None)
     times = [each.at for each in backups.points if each.name == target.name]
     time = (times or [each.ended for each in backups.backups if each.id == target.name])[-1].timestamp()
     own = next((each for each in snapshots if each.tags.get(NAME) == target.name and each.ended >= time), None)
-    return Choice(own, until=time, is_exact=True) if own else at_time(snapshots, time + 1)  # whole seconds are stored
+    if not own:
+        return at_time(snapshots, time + 1)  # whole seconds are stored
+    return Choice(own, until=time, is_exact=True, fuller=_fuller(snapshots, own))
 
 
 def wal_position(snapshot: Snapshot, tag: str = WAL_POSITION) -> tuple[int, Lsn] | None:
@@ -111,6 +114,12 @@ def wal_position(snapshot: Snapshot, tag: str = WAL_POSITION) -> tuple[int, Lsn]
         timeline, _, lsn = snapshot.tags[tag].partition(":")
         return int(timeline), Lsn.parse(lsn)
     return None
+
+
+def _fuller(snapshots: Sequence[Snapshot], chosen: Snapshot) -> Snapshot | None:
+    steps = [*pairwise(snapshots[: snapshots.index(chosen) + 1])]
+    before, _ = max(reversed(steps), key=lambda step: step[0].files - step[1].files, default=(chosen, chosen))
+    return before if before.files > chosen.files else None
 
 
 def _precedes(snapshot: Snapshot, following: Snapshot | None, route: Route) -> bool:

@@ -10,6 +10,7 @@ from haop.backup.files.manifest import Mount
 UNKNOWN = 0  # in place of a time; then no snapshot may expire
 _LEFT_OVER = 10  # one file in so many: the application may have written some again, such as a placeholder
 MANY_FILES = 50
+LOSS_ENDINGS = (", and was emptied", " had many files, and is empty")  # of a stored problem; the second is of 0.5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,6 +10,7 @@ from haop.model.application_report import Image
 ROOT = "/files"  # of each snapshot
 MANIFEST = f"{ROOT}/manifest.json"
 SQLITE_COPIES = f"{ROOT}/sqlite"  # it repeats the paths below `ROOT`
+CONFIGURATION = "com.docker.compose.config-hash"  # a container's label
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +48,9 @@ class Manifest:
     images: Mapping[str, Image] = field(default_factory=dict)  # of each service's container
     running: tuple[str, ...] = ()  # services
     deployed_at: Mapping[str, float] = field(default_factory=dict)  # when each service's container was created
+    configurations: Mapping[str, str] = field(default_factory=dict)  # Compose's hash of each service
     problems: tuple[str, ...] = ()  # why files are missing: unreadable ones, and mounts that are gone or emptied
+    full_at: Mapping[str, float] = field(default_factory=dict)  # when each emptied mount last had its files
     sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
     database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
 

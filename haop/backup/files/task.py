@@ -17,7 +17,7 @@ from haop.application.mount_names import COMPOSE_FOLDER, excluded_in
 from haop.backup.config import Archive, Offsite, archive_with_files
 from haop.backup.files import deployed, emptied, jobs, mounts
 from haop.backup.files.jobs import FileRepository
-from haop.backup.files.manifest import Manifest, Mount, outermost, snapshot_path
+from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount, outermost, snapshot_path
 from haop.backup.files.protocol import (
     HOST,
     NAME,
@@ -235,6 +235,7 @@ class Task:
             images=used,
             running=tuple(sorted({each["Labels"][SERVICE] for each in containers if each["State"] != "exited"})),
             deployed_at={each["Labels"][SERVICE]: each["Created"] for each in containers},
+            configurations={each["Labels"][SERVICE]: each["Labels"].get(CONFIGURATION, "") for each in containers},
         )
 
 

@@ -40,6 +40,7 @@ def take(restic: Restic, job: Take) -> Taken:
         job.manifest,
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
         problems=(*problems, *(each.loss for each in lacking)),
+        full_at={each.name: each.at for each in lacking if each.at},
         sqlite_files=tuple(copied),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )

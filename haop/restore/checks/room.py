@@ -1,0 +1,72 @@
+"""Is there room for the restore, so that production's disk does not fill?
+
+The recovery measures the disk of its own copy before it writes: see `assemble` in `templates/backup/restore.sh`.
+"""
+
+from collections.abc import Iterator
+
+from haop.backup.recovery import Recovery
+from haop.core.cluster import Cluster
+from haop.errors import HaopError, Refused
+from haop.model.finding import Gap
+from haop.model.service import State
+from haop.model.text import size
+from haop.restore.outcome import Remark, Verdict
+
+_MOST_RESERVE = 2 * 2**30
+
+
+def shortage(needed: int, free: int, total: int) -> str | None:
+    """Return the end of a sentence about a disk that lacks room for `needed` bytes and a reserve; None if it has room.
+
+    The reserve is a tenth of the disk, up to 2 GB. It never exceeds what is needed: a small restore cannot fill a disk.
+
+    >>> shortage(2**30, 2 * 2**30, 100 * 2**30), shortage(2**30, 2**30, 5 * 2**30)
+    (None, 'needs 1.0 GB and a reserve of 512.0 MB, and the disk has 1.0 GB free')
+    """
+    reserve = min(needed, total // 10, _MOST_RESERVE)
+    if needed + reserve <= free:
+        return None
+    return f"needs {size(needed)} and a reserve of {size(reserve)}, and the disk has {size(free)} free"
+
+
+def on_node(cluster: Cluster, node: str, needed: int, hint: str) -> list[Remark]:
+    """Refuse unless the disk of a running node has room for so many bytes.
+
+    Raises:
+        HaopError: the disk cannot be measured.
+    """
+    disk = cluster.runtime.disk(node)
+    if isinstance(disk, Gap):
+        raise HaopError(disk.why)
+    if lack := shortage(needed, disk.free_bytes, disk.size_bytes):
+        raise Refused(f"the database's disk would fill: the restore {lack}", hint=hint)
+    return []
+
+
+def for_rows(cluster: Cluster, node: str, needed: int) -> list[Remark]:
+    """Refuse unless the primary has room for copies of tables that take so many bytes."""
+    hint = "free some space; or take the rows from a copy on another disk or machine: haop copy FOLDER"
+    return on_node(cluster, node, needed, hint)
+
+
+def for_recovery(cluster: Cluster, node: str, recovery: Recovery) -> list[Remark]:
+    """Refuse unless a running node has room for the restored data beside its present ones."""
+    if cluster.runtime.state(node).state is not State.RUNNING:
+        return []
+    chain, backups = recovery.repository.chain(recovery.choice.backup), recovery.repository.backups
+    needed = 1024 * max(each.kibibytes for each in backups if each.id in chain)
+    return on_node(cluster, node, needed, "free some space, such as the old data of an earlier restore")
+
+
+def for_clones(recovery: Recovery, *, is_copy: bool) -> Iterator[Remark]:
+    """Report that the standbys on this machine cannot be cloned from the recovered data; refuse that for a copy."""
+    spec, disk = recovery.service.cluster.project.spec, recovery.disk
+    if not disk or spec.hosts or len(spec.nodes) == 1:
+        return
+    # A copy's standbys are all new. Those of a cluster give up their old data, each after its clone.
+    clones = len(spec.nodes) - 1 if is_copy else 1
+    if lack := shortage(clones * disk.used_bytes, disk.free_bytes, disk.size_bytes):
+        if is_copy:
+            raise Refused(f"the copy would fill this machine's disk: its standby {lack}", hint="free some space")
+        yield Remark(Verdict.MISSING, f"the clone of a standby {lack}", "free some space, then: haop up")

@@ -1,0 +1,93 @@
+"""Is the snapshot of the files incomplete, or is an earlier one fuller?"""
+
+import math
+import shlex
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from haop.backup.config import archive_with_files
+from haop.backup.files import emptied
+from haop.backup.files.choice import Choice, moment
+from haop.backup.files.manifest import Manifest, Mount
+from haop.backup.files.protocol import REPAIRED
+from haop.backup.files.task import Task
+from haop.backup.recovery import Recovery
+from haop.core.cluster import Cluster
+from haop.model.hint import Hint
+from haop.model.service import State
+from haop.restore.outcome import Kind, Remark, Verdict
+
+
+def file_command(path: str, at: float) -> str:
+    """Return the command that restores a path from the last snapshot that was complete at a time."""
+    time = datetime.fromtimestamp(math.ceil(at), UTC).astimezone().isoformat()
+    return Hint(shlex.join(["haop", "restore", "file", path, "--to-time", time]), "restore")
+
+
+def problems_of(manifest: Manifest, mount: Mount, only: str) -> list[str]:
+    """Return the snapshot's problems, without those that name another mount, or another path than `only`.
+
+    A stored problem is a sentence, so one that names nothing known counts.
+    """
+    wanted = f"{mount.path}/{only}".rstrip("/")
+    inside = [each for each in manifest.mounts if f"{each.path}/".startswith(f"{wanted}/")]
+    own = {mount, manifest.mount_of(wanted), *inside}
+    others = {*manifest.mounts} - own
+
+    def is_elsewhere(problem: str) -> bool:
+        if any(f"{each.path}/" in problem for each in manifest.mounts):  # a file that restic could not read
+            return wanted not in problem
+        return any(problem.startswith((f"{each.name} ", f"{each.location} ")) for each in others)
+
+    return [each for each in manifest.problems if not is_elsewhere(each)]
+
+
+def last_full(chosen: Choice, manifest: Manifest, problem: str) -> float | None:
+    """Return the time of the last snapshot that had a mount's files, if the problem is that the mount was emptied."""
+    if not problem.endswith(emptied.LOSS_ENDINGS):
+        return None
+    recorded = (at for name, at in manifest.full_at.items() if problem.startswith(f"{name} had "))
+    return next(recorded, chosen.fuller.ended if chosen.fuller else None)
+
+
+def of_path(chosen: Choice, manifest: Manifest, problems: list[str], path: str) -> Iterator[Remark]:
+    """Report these problems of a snapshot, with the command for the `path` of an earlier one that is fuller."""
+    if REPAIRED in chosen.snapshot.tags:
+        yield Remark(Verdict.UNKNOWN, "the snapshot was damaged: some of its files are missing or incomplete")
+    for problem in problems:
+        at = last_full(chosen, manifest, problem)
+        hint = "get the earlier files: " + file_command(path, at) if at else None
+        yield Remark(Verdict.MISSING, f"the snapshot is not complete: {problem}", hint)
+
+
+def of_whole(chosen: Choice, manifest: Manifest) -> Iterator[Remark]:
+    """Report the problems of a snapshot that is restored as a whole."""
+    yield from of_path(chosen, manifest, [], "")
+    for problem in manifest.problems:
+        name = next((each.name for each in manifest.mounts if problem.startswith(f"{each.name} ")), "PATH")
+        yield from of_path(chosen, manifest, [problem], name)
+
+
+def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Remark]:
+    """Offer the application's files, if they were emptied, or may have gone together with the database's data."""
+    if not archive_with_files(cluster.project.spec.sidecars):
+        return
+    status = task.status.read() if (task := Task.of(cluster)) else None
+    lacking = emptied.still_lacking(status.emptied, status.contents) if status else []
+    for each in lacking:
+        hint = "get the files: " + file_command(each.name, each.at) if each.at else "haop status"
+        yield Remark(Verdict.MISSING, f"{each.loss}, and this restore brings back only the database", hint)
+    if lacking or not (kind is Kind.FROM_BACKUP or _has_lost_data(cluster)):
+        return
+    at = (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
+    message = "only the database is restored, and not the application's files"
+    names = [each for each in status.contents if each.is_data and each.at] if status else []
+    commands = [file_command(each.name, each.at) for each in names] or [
+        f"haop restore file PATH --to-time '{moment(at)}'"
+    ]
+    yield Remark(Verdict.NOTE, message, Hint(f"if they are lost too: {'; '.join(commands)}", "restore"))
+
+
+def _has_lost_data(cluster: Cluster) -> bool:
+    found = cluster.runtime.state(cluster.project.spec.nodes[0].name)
+    return bool(found.other_data or found.state is State.ABSENT)
