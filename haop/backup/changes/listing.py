@@ -16,6 +16,7 @@ from haop.backup.changes.model import Change, Listing, Query, TableName, Transac
 from haop.backup.changes.names import FIRST_USER_OID, NameList, SystemCatalog
 from haop.backup.changes.own import is_own
 from haop.backup.changes.reading import Reading
+from haop.backup.changes.subjects import Location
 from haop.backup.choice import WalRun
 from haop.backup.commit import Commit, Histories
 from haop.backup.identifiers import format_table_name
@@ -286,9 +287,7 @@ class _Search:
         ending = (each for each in found.backups if found.number(each.end) == wal.segments[-1][1])
         return any(map(found.is_standalone, ending))
 
-    def _locate(
-        self, history: History, fork: int, limit: Lsn | None, lsn: Lsn, time: datetime
-    ) -> tuple[Commit, int, bool] | None:
+    def _locate(self, history: History, fork: int, limit: Lsn | None, lsn: Lsn, time: datetime) -> Location | None:
         query = self._query
         if query.commits:
             if not query.commits[0].lsn <= lsn <= query.commits[1].lsn:
@@ -298,7 +297,7 @@ class _Search:
         if lsn.position < fork or (limit and lsn >= limit):
             return None
         timeline = history.timeline_at(lsn)
-        return self._histories.commit(lsn, timeline), timeline, bool(fork)
+        return Location(commit=self._histories.commit(lsn, timeline), timeline=timeline, undone=bool(fork))
 
     def _add_unread_before_run(
         self, since: datetime | None, until: datetime | None, missing: str | None, *, is_first: bool
