@@ -17,7 +17,7 @@ from haop.clients.docker import examination
 from haop.clients.docker.host_volume import HostVolume
 from haop.clients.postgres.connection import Unanswered
 from haop.core.cluster.certificate_expiry import not_after
-from haop.core.engines.streaming import members
+from haop.core.engines.streaming import node_service
 from haop.core.project import certificates
 from haop.errors import HaopError
 from haop.guard import probes
@@ -44,9 +44,9 @@ print(sorted(sys.modules.keys() & {"cryptography", "jinja2", "rich", "typer"}))
 
 def test_only_nodes_of_an_adopted_service_lack_a_health_check():
     adopted = haop_toml(endpoint=ProxySpec(service="db"))
-    assert members._health_check(haop_toml())
-    assert members._health_check(adopted) is None
-    assert members._health_check(adopted.as_follower()) is None
+    assert node_service._health_check(haop_toml())
+    assert node_service._health_check(adopted) is None
+    assert node_service._health_check(adopted.as_follower()) is None
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_only_nodes_of_an_adopted_service_lack_a_health_check():
 )
 def test_check_of_another_image_is_replaced(image, has_check):
     spec = haop_toml(endpoint=ProxySpec(service="db"))
-    assert bool(members._health_check(replace(spec, compose=replace(spec.compose, image=image)))) is has_check
+    assert bool(node_service._health_check(replace(spec, compose=replace(spec.compose, image=image)))) is has_check
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from haop.core.cluster import Cluster
-from haop.core.engines.streaming.members import shutdown_checkpoint
+from haop.core.engines.streaming.shutdown import shutdown_checkpoint
 from haop.core.operations import failover, rejoin, switchover
 from haop.core.operations.up import up
 from haop.model.health import Health

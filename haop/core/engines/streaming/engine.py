@@ -18,7 +18,8 @@ from haop.core.engines.streaming import (
 )
 from haop.core.engines.streaming.failover import Failover, PromotionPolicy
 from haop.core.engines.streaming.guard_actions import StreamingGuardOperations
-from haop.core.engines.streaming.members import Members, stop_cleanly
+from haop.core.engines.streaming.members import Members
+from haop.core.engines.streaming.shutdown import stop_cleanly
 from haop.core.engines.streaming.switchover import Switchover
 from haop.core.project import guard_hold, losses
 from haop.model.finding import Finding

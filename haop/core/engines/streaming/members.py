@@ -1,18 +1,9 @@
-"""The nodes of a streaming cluster, and the steps that all role changes share.
+"""The nodes of a streaming cluster, and the steps that all role changes share."""
 
-Also the service definition of a node, the reading of its log, and its clean shutdown.
-"""
-
-import math
-import posixpath
-import re
-import shlex
-from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime
-from itertools import islice, takewhile
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from haop.clients.postgres import control, replication
 from haop.clients.postgres.connection import BoundedConnection
@@ -20,22 +11,17 @@ from haop.clients.postgres.settings import with_endpoint
 from haop.core.accounts import Accounts
 from haop.core.engines.base import EventCallback
 from haop.core.engines.nodes import Nodes
-from haop.core.engines.streaming import promotions, unconfirmed_standbys
+from haop.core.engines.streaming import node_log, node_service, promotions, unconfirmed_standbys
 from haop.core.engines.streaming.archive import ArchivedWal
 from haop.core.engines.streaming.promotions import Promotions
-from haop.core.project import Project, Secrets, applied, claims
-from haop.core.runtimes.base import STOP_SECONDS, Data, Runtime
+from haop.core.project import Project, Secrets, applied
+from haop.core.runtimes.base import Data, Runtime
 from haop.errors import HaopError, Refused
-from haop.model import authentication
-from haop.model.config.sections import SERVER_ENV, image_layout
-from haop.model.config.sidecar import LINK_ADDRESS
-from haop.model.config.spec import ClusterSpec, NodeSpec, node_image
 from haop.model.hint import Hint
 from haop.model.history import History
-from haop.model.lsn import Lsn
 from haop.model.promotion import most_advanced, standby_wal
 from haop.model.server import Role
-from haop.model.service import Endpoint, HealthCheck, Kind, LogLine, Problem, Service, State, Volume
+from haop.model.service import Service, State
 from haop.model.settings import ARCHIVE, eligible_sync_names
 from haop.model.status import ClusterStatus, Reachable, have_unrelated_timelines, no_primary_error
 from haop.system.clock import SYSTEM_CLOCK
@@ -46,19 +32,6 @@ _STANDBY_SIGNAL, _VERSION = PurePosixPath("standby.signal"), PurePosixPath("PG_V
 _PROMOTION_SECONDS = 60.0
 # A promotion takes less unless a session blocks it; searching for such sessions earlier would take CPU from the server.
 _USUAL_PROMOTION_SECONDS = 0.15
-
-# To change the volume's owner, to switch to the user postgres, and for the init to pass signals on to that user.
-_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "SETGID", "SETUID")
-_PORT = 5432
-_VARIABLE = re.compile(rf"{SERVER_ENV}[A-Za-z_]\w*", re.ASCII)
-
-_STARTING = "57P03"  # cannot_connect_now
-_SCRIPT = "haop: "  # prefix of the node script's messages
-_ERRORS = {"fatal", "panic", "error"}
-_MAX_LINES = 10_000
-
-# After its shutdown checkpoint a server waits until its WAL is archived: for ever if archive_command hangs.
-_ARCHIVE_SECONDS = 5.0
 
 
 class Members(Nodes):
@@ -85,7 +58,7 @@ class Members(Nodes):
             self._require_authority()
             certificates.authority(self._tls, self.spec.name)
         return {
-            node.name: service(
+            node.name: node_service.service(
                 self.spec,
                 node,
                 self.secrets,
@@ -241,10 +214,10 @@ class Members(Nodes):
             self.runtime.start(self.services()[standby])
 
     def last_decision(self, name: str, since: datetime | None = None) -> str:
-        return last_decision(self.runtime, name, since)
+        return node_log.last_decision(self.runtime, name, since)
 
     def exit_reason(self, name: str) -> str:
-        return exit_reason(self.runtime, name)
+        return node_log.exit_reason(self.runtime, name)
 
     def primary_for(self, status: ClusterStatus, node: str) -> str:
         """Return the primary for `node` to follow.
@@ -288,202 +261,3 @@ class Members(Nodes):
         with self.connected(name) as connection:
             if replication.in_recovery(connection):  # the guard may have promoted it meanwhile
                 replication.drop_slots(connection, [node.slot for node in self.spec.nodes])
-
-
-def service(
-    spec: ClusterSpec,
-    node: NodeSpec,
-    passwords: Secrets,
-    peers: Mapping[str, Endpoint],
-    tls: Path | None,
-    *,
-    unattended: bool,
-) -> Service:
-    """Return a node's service, with its passwords for the other nodes, its certificate and the superuser's password.
-
-    Args:
-        spec: of the cluster.
-        node: from `haop.toml`.
-        passwords: the passwords of `.env`.
-        peers: the address of each node for the other nodes.
-        tls: the folder of the cluster's certificate authority; None if the servers have no TLS.
-        unattended: whether a new cluster may start without haop; then the node script creates the roles.
-    """
-    return Service(
-        name=node.name,
-        kind=Kind.NODE,
-        image=node_image(spec),
-        script="node.sh",
-        environment={
-            "HAOP_NODE": node.name,
-            "HAOP_REPLICATION_USER": passwords.replication_user,
-            "HAOP_REWIND_USER": passwords.rewind_user,
-            "HAOP_MONITOR_USER": passwords.monitor_user,
-        },
-        secrets=_secrets(spec, node, passwords, peers, tls, unattended=unattended),
-        port=node.port,
-        listens_on=_PORT,
-        volume=Volume(target=image_layout(spec.postgres).mount, source=node.volume),
-        init_scripts=posixpath.join("..", scripts) if (scripts := spec.compose.init_scripts) else None,
-        capabilities=_CAPABILITIES,
-        reaps=True,
-        health=_health_check(spec),
-        stop_signal="SIGINT",  # fast shutdown: terminates the sessions and writes a checkpoint
-        stop_grace="2m",  # a large checkpoint takes long; a server that is killed needs crash recovery
-    )
-
-
-def _health_check(spec: ClusterSpec) -> HealthCheck | None:
-    """Return the health check of a node's container.
-
-    None for an adopted service: its application waits for the service's own check, which reaches the primary.
-
-    A check costs more CPU than an idle server. It cannot be rare, because Docker before 25 delays the first one, too.
-    Only the official image is known to have no check of its own, and Compose's `up --wait` fails on a disabled one.
-    """
-    is_official = not spec.compose.custom_image
-    if spec.application.service and is_official:  # also on a follower, whose promotion must not outdate the container
-        return None
-    return HealthCheck(script="health.sh", interval="10s", retries=2, start_period="1h")  # a clone may take long
-
-
-def _secrets(
-    spec: ClusterSpec,
-    node: NodeSpec,
-    passwords: Secrets,
-    peers: Mapping[str, Endpoint],
-    tls: Path | None,
-    *,
-    unattended: bool,
-) -> Mapping[PurePosixPath, str]:
-    accounts = {
-        passwords.monitor_user: passwords.monitor_password,
-        passwords.replication_user: passwords.replication_password,
-        passwords.rewind_user: passwords.rewind_password,
-    }
-    lines = [
-        authentication.passfile_line(peer, user, password)
-        for peer in (*peers.values(), *([LINK_ADDRESS] if spec.has_link else ()))
-        for user, password in accounts.items()
-    ]
-    secrets = {"passfile": "\n".join(lines) + "\n", "superuser_password": passwords.admin_password + "\n"}
-    variables = {
-        key.removeprefix(SERVER_ENV): text for key, text in passwords.values.items() if _VARIABLE.fullmatch(key)
-    }
-    if variables:
-        secrets["environment"] = "".join(f"export {name}={shlex.quote(text)}\n" for name, text in variables.items())
-    if unattended:
-        secrets["owner_password"] = passwords.database_password + "\n"
-    if tls:
-        from haop.core.project import certificates  # noqa: PLC0415 - takes 30 ms; only needed to start a server
-
-        # The endpoint adds the name of the network to that of a node.
-        names = (*spec.endpoint.names, f"{node.name}.{spec.name}") if spec.endpoint else ()
-        names += (LINK_ADDRESS.host,) if spec.has_link else ()  # a follower's TLS ends here, too
-        certificate, key = certificates.issue(tls, node.name, names=names)
-        authority = (tls / "ca.crt").read_text(encoding="utf-8")
-        secrets |= {"ca.crt": authority, "server.crt": certificate, "server.key": key}
-    return {PurePosixPath(path): text for path, text in secrets.items()}
-
-
-def last_decision(runtime: Runtime, name: str, since: datetime | None = None) -> str:
-    """Return the node script's decision at the node's last start, if that start was after `since`."""
-    lines = takewhile(lambda line: since is None or line.at >= since, runtime.logs([name], newest_first=True))
-    decisions = (line.message for line in lines if line.is_decision)
-    return next(decisions, f"{_SCRIPT}follows the primary; no restart was needed").removeprefix(_SCRIPT)
-
-
-def exit_reason(runtime: Runtime, name: str) -> str:
-    """Return why a node exited: out of memory according to the runtime, or its last logged error since it started."""
-    if runtime.state(name).problem is Problem.OUT_OF_MEMORY:
-        return Problem.OUT_OF_MEMORY
-    lines = [*_since_start(runtime, name)]
-    # Errors sent to clients are not the reason, except a panic; nor are refused connections during start and shutdown.
-    lines = [
-        line for line in lines if line.code != _STARTING and (line.client is None or line.level == "panic")
-    ] or lines
-    errors = [line for line in lines if line.level in _ERRORS] or lines
-    if not errors:
-        return "its log is empty"
-    first, *more = errors[0].message.replace(_SCRIPT, "", 1).removeprefix("refuse: ").splitlines() or [""]
-    tool_errors = [line for line in more if "error: " in line]  # of programs that do not log as PostgreSQL does
-    details = [line for line in more if line.startswith("DETAIL: ")]
-    return tool_errors[-1] if tool_errors and errors is lines else " / ".join([first, *details])
-
-
-def _since_start(runtime: Runtime, name: str) -> Iterator[LogLine]:
-    """Yield the log since the node script last decided how to start the node, newest first, at most `_MAX_LINES`."""
-    for line in islice(runtime.logs([name], newest_first=True), _MAX_LINES):
-        yield line
-        if line.level == "log" and line.is_decision:
-            return
-
-
-def _always(_checkpoint: Lsn) -> bool:
-    return True
-
-
-def stop_cleanly(members: Members, name: str, *, seconds: int = STOP_SECONDS) -> bool:
-    """Stop a node cleanly, and kill it if it only archives after its shutdown checkpoint.
-
-    Returns whether it was killed.
-    """
-    with stopped(members, name, seconds=seconds) as killed:
-        return killed
-
-
-@contextmanager
-def stopped(
-    members: Members,
-    name: str,
-    *,
-    seconds: int = STOP_SECONDS,
-    may_kill: Callable[[Lsn], bool] = _always,
-    is_dead: Callable[[], bool] = lambda: False,
-) -> Iterator[bool]:
-    """Stop a node. After its shutdown checkpoint its data are final: if it then only archives, it is killed.
-
-    Args:
-        members: of the cluster.
-        name: of the node.
-        seconds: how long the shutdown may make no progress.
-        may_kill: called with the position of the shutdown checkpoint; whether the server may be killed now.
-        is_dead: whether the server has certainly exited; then the runtime's slower confirmation is not awaited.
-
-    Yields:
-        Whether it was killed: WAL files on its disk may not be archived yet. The runtime has completed the stop when
-        the context ends.
-
-    Raises:
-        HaopError: it is still running.
-    """
-    assert claims.may_stop(members.project, name), f"the guard would take the stop of {name} for a failure"
-    final_since: float | None = None
-    dead = False
-
-    with ThreadPoolExecutor(max_workers=1, thread_name_prefix="stop") as pool:
-        stopping = pool.submit(members.runtime.stop, name, seconds=seconds)
-
-        def is_done() -> bool:
-            nonlocal final_since, dead
-            dead = is_dead()
-            if dead or stopping.done():
-                return True
-            if final_since is None and (checkpoint := shutdown_checkpoint(members, name)) and may_kill(checkpoint):
-                final_since = SYSTEM_CLOCK.monotonic()
-            return final_since is not None and SYSTEM_CLOCK.monotonic() - final_since > _ARCHIVE_SECONDS
-
-        wait_until(is_done, deadline=math.inf, pause=0.004, waiting_for=f"{name} to stop")  # `stopping` has a deadline
-        killed = not dead and not stopping.done()
-        if killed:
-            members.runtime.kill(name)
-        if not dead:
-            stopping.result()  # re-raises its exception
-        yield killed
-
-
-def shutdown_checkpoint(members: Members, name: str) -> Lsn | None:
-    """Return the LSN of the shutdown checkpoint, a primary's last WAL record; None until a clean shutdown."""
-    content = members.data.read(name, control.PATH)
-    control_file = control.parse(content) if content is not None else None
-    return control_file.checkpoint if control_file and control_file.clean else None

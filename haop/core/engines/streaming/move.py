@@ -4,7 +4,8 @@ from haop.clients.postgres.connection import connected
 from haop.core.engines.base import ignore_event
 from haop.core.engines.nodes import await_final_record
 from haop.core.engines.streaming import candidates
-from haop.core.engines.streaming.members import Members, shutdown_checkpoint, stop_cleanly
+from haop.core.engines.streaming.members import Members
+from haop.core.engines.streaming.shutdown import shutdown_checkpoint, stop_cleanly
 from haop.errors import HaopError
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn

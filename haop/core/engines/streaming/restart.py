@@ -7,7 +7,8 @@ from haop.core.engines import work
 from haop.core.engines.base import REJOIN_SECONDS, EventCallback, ignore_event
 from haop.core.engines.nodes import verify_replay
 from haop.core.engines.streaming.following import await_streaming
-from haop.core.engines.streaming.members import Members, stop_cleanly
+from haop.core.engines.streaming.members import Members
+from haop.core.engines.streaming.shutdown import stop_cleanly
 from haop.core.engines.streaming.switchover import Switchover
 from haop.core.project import claims, guard_hold
 from haop.core.project.audit import record

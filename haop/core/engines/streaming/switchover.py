@@ -10,8 +10,9 @@ from haop.core.engines.base import REJOIN_SECONDS, EventCallback, Switch, ignore
 from haop.core.engines.nodes import choose
 from haop.core.engines.streaming import promotions, recovery, sync_standbys
 from haop.core.engines.streaming.following import await_streaming
-from haop.core.engines.streaming.members import Members, shutdown_checkpoint, stopped
+from haop.core.engines.streaming.members import Members
 from haop.core.engines.streaming.rejoin import rejoin
+from haop.core.engines.streaming.shutdown import shutdown_checkpoint, stopped
 from haop.core.project import claims, guard_hold, intent
 from haop.core.project.audit import audited
 from haop.errors import HaopError, PrimaryChanged, Refused
