@@ -47,8 +47,10 @@ OPTIONS_AS_IN = {
     "haop drill run": "haop drill failover",
     "haop drill restore": "haop drill failover",
     "haop drill suite": "haop drill failover",
-    "haop copy": "haop restore",
-    "haop up": "haop restore",
+    "haop copy": "haop restore cluster",
+    "haop restore table": "haop restore cluster",
+    "haop restore file": "haop restore cluster",
+    "haop restore machine": "haop restore cluster",
 }
 
 

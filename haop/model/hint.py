@@ -12,8 +12,7 @@ Released versions have stored these texts, and haop reads them again, so their w
 - "a file differs" in the same mark (take.sh);
 - "--restart=" in `undo` of an adoption's record (`adoption/facts.py`);
 - "from PostgreSQL N" in the event `upgrade` (`adoption/undo.py`);
-- "HAProxy was killed" in the endpoint's log (`endpoint/findings.py`);
-- "those of before are in" in a node's log (`backup/restore.py`).
+- "HAProxy was killed" in the endpoint's log (`endpoint/findings.py`).
 """
 
 import re

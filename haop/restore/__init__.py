@@ -1,5 +1,10 @@
 """The ways to get data back from the backups.
 
-`rows/` undoes commits, `tables/` brings tables back, and `machine/` brings back the application of a lost machine.
-Begin with `tables/command.py`.
+Each restore is a request of `request.py`, goes through `preflight.py`, and ends with an outcome of `outcome.py`.
+
+- A part of the data: `rows/` undoes commits, `tables/` brings tables back, and `file.py` a file.
+- All data: `cluster.py` replaces them, `nodes.py` restores nodes that have none, `copy.py` makes a new project, and
+  `machine/` brings back the application of a lost machine. Each recovers and activates its data with `install.py`.
+  The last three read the backups with `origin.py`, and choose among them with `lineage.py`.
+- `standby.py` rebuilds a standby from a backup.
 """

@@ -1,13 +1,11 @@
 """Takes a cluster that has data back to an earlier state, and keeps its present data."""
 
-import shlex
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
-from itertools import takewhile
-from typing import TYPE_CHECKING
 
+from haop.addons.unreplicated import unlogged
 from haop.backup import repository
-from haop.backup.choice import Target
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
 from haop.core.cluster import Cluster
@@ -22,14 +20,13 @@ from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
-from haop.restore import sequences
-from haop.system.clock import SYSTEM_CLOCK
+from haop.restore import application, old_data, sequences
+from haop.restore.install import Destination, install, report_remarks
+from haop.restore.preflight import Preflight
+from haop.restore.request import ClusterRequest
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.progress import Progress
 from haop.system.tolerance import tolerated
-
-if TYPE_CHECKING:
-    from datetime import datetime
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +37,7 @@ class Plan:
     node: str  # the primary with the restored data
     follower: str | None = None  # on another machine
     keeps_sequences: bool = False
+    skips_ids: bool = False  # in place of that, because the present sequences cannot be read
 
     def __str__(self) -> str:
         choice, container = self.recovery.choice, self.recovery.service.cluster.project.spec.container
@@ -52,11 +50,12 @@ class Plan:
             f"restore {choice.summary}, from backup {choice.backup.id}, {where}; "
             "what was written since then is no longer in the database"
             + ("; the sequences keep their highest values" if self.keeps_sequences else "")
+            + (f"; {sequences.SKIPPED}" if self.skips_ids else "")
         ) + (f"; the follower {self.follower} keeps its newer data until you rebuild it" if self.follower else "")
 
 
-def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: bool = False) -> Plan:
-    """Plan a restore of the whole cluster: choose the backup and the node, and read the WAL; changes nothing.
+def plan(cluster: Cluster, request: ClusterRequest, checks: Preflight, operator: Operator) -> Plan:
+    """Plan a restore of the whole cluster: choose the backup and the node, read the WAL, and check; changes nothing.
 
     Raises:
         Refused: there are no backups, or the target cannot be reached.
@@ -69,14 +68,67 @@ def plan(cluster: Cluster, target: Target, progress: Progress, *, accept_loss: b
     cluster.runtime.check_image()
     if not (primary := _node_with_data(cluster, cluster.engine.observe())):
         hint = Hint(
-            "haop up, or haop failover; if all data are lost: haop down --volumes, then haop up --from-backup, which "
-            "takes the same targets",
+            "haop up, or haop failover; if all data are lost: haop down --volumes, then haop restore cluster",
             "failover",
+            "restore",
             "up",
         )
         raise NoPrimary("no primary whose data could be replaced", hint=hint)
-    recovery = Recovery.plan_for_running(cluster, target, progress, accept_loss=accept_loss)
-    return Plan(recovery, node_to_restore(recovery.service, primary), pairing.follower_of(cluster.project.records))
+    source = request.source
+    recovery = Recovery.plan_for_running(cluster, source.target, operator, accept_loss=source.accept_loss)
+    node = node_to_restore(recovery.service, primary)
+    report_remarks(recovery, checks, operator)
+    for finding in unlogged.warnings(cluster, "after a restore"):
+        operator.warn(finding.message)
+    checks.check_plan(cluster, recovery, node)
+    planned = Plan(recovery, node, pairing.follower_of(cluster.project.records))
+    return _with_sequences(cluster, planned, request, operator)
+
+
+def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operator) -> status.Assessment:
+    """Ask for confirmation, replace the cluster's data, and observe the application. Return the cluster's status."""
+    if not operator.assumes_yes:
+        operator.remark(f"{str(planned)[0].upper()}{str(planned)[1:]}.")
+        operator.confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
+    checks.acknowledge()
+    shown = planned.recovery.remarks
+    restoring, before = ClusterRestore(cluster, planned, checks, operator), application.running(cluster)
+    with on_interrupt(operator.caution, lambda: restoring.interrupted):
+        assessment = restoring.run(operator.consent)
+    report_remarks(planned.recovery, checks, operator, shown=shown)
+    if removal := old_data.removal(cluster, planned.node, restoring.moved):
+        checks.note(removal)
+    if planned.skips_ids and planned.recovery.has_sequences:
+        checks.note(sequences.SKIPPED)
+    if before and assessment.status.primary:
+        application.verify(before, checks, operator)
+    return assessment
+
+
+def _with_sequences(cluster: Cluster, planned: Plan, request: ClusterRequest, operator: Operator) -> Plan:
+    """Return the plan with what becomes of the sequences; warn if they go back.
+
+    They keep their highest values by default. The former spelling asks at a terminal, and in a script takes them back.
+    """
+    if (keep := request.keeps_sequences) is False:
+        return planned
+    found = sequences.survey(cluster, is_required=bool(keep))
+    if not request.is_former_spelling:
+        if found.problem:
+            operator.caution(f"the present sequences cannot be read ({found.problem}), so {sequences.SKIPPED}")
+        return replace(planned, keeps_sequences=bool(found.databases), skips_ids=bool(found.problem))
+    if found.problem:
+        operator.warn(
+            f"the present sequences cannot be read ({found.problem}): {sequences.REISSUED}", sequences.SKIP_AHEAD
+        )
+    if not found.databases:
+        return planned
+    if keep is None and operator.can_answer and not (operator.assumes_yes or request.dry_run):
+        operator.announce(f"If the sequences go back too, {sequences.REISSUED}.")
+        keep = operator.agrees("Keep each sequence at its highest value?")
+    elif keep is None:
+        operator.warn(f"the sequences go back too: {sequences.REISSUED}", "to prevent that, add --keep-sequences")
+    return replace(planned, keeps_sequences=bool(keep))
 
 
 def _node_with_data(cluster: Cluster, observed: ClusterStatus) -> str | None:
@@ -111,52 +163,16 @@ def node_to_restore(service: BackupService, primary: str) -> str:
     return here[0] if here and primary not in here else primary
 
 
-def with_sequences(cluster: Cluster, plan: Plan, operator: Operator, *, keep: bool | None) -> Plan:
-    """Return the plan with the choice whether the sequences keep their highest values; warn if they go back.
-
-    Without a choice in `keep`, a person at a terminal is asked; a script gets the sequences of the target.
-    """
-    if keep is False:
-        return plan
-    found = sequences.survey(cluster, is_required=bool(keep))
-    if found.problem:
-        operator.warn(
-            f"the present sequences cannot be read ({found.problem}): {sequences.REISSUED}", sequences.SKIP_AHEAD
-        )
-    if not found.databases:
-        return plan
-    if keep is None and operator.can_answer and not operator.assumes_yes:
-        operator.announce(f"If the sequences go back too, {sequences.REISSUED}.")
-        keep = operator.agrees("Keep each sequence at its highest value?")
-    elif keep is None:
-        operator.warn(f"the sequences go back too: {sequences.REISSUED}", "to prevent that, add --keep-sequences")
-    return replace(plan, keeps_sequences=bool(keep))
-
-
-def restore_cluster(cluster: Cluster, plan: Plan, operator: Operator) -> tuple[status.Assessment, str | None]:
-    """Ask for confirmation, then replace the cluster's data with a restore.
-
-    Returns the cluster's status, and a line that says where the old data are.
-    """
-    if not operator.assumes_yes:
-        operator.remark(f"{str(plan)[0].upper()}{str(plan)[1:]}.")
-        operator.confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
-    restoring = ClusterRestore(cluster, plan)
-    with on_interrupt(operator.caution, lambda: restoring.interrupted):
-        return restoring.run(operator, operator.consent), restoring.old_data
-
-
 class ClusterRestore:
     """One restore of the whole cluster."""
 
-    def __init__(self, cluster: Cluster, plan: Plan) -> None:
-        self._cluster = cluster
-        self._plan = plan
-        self._replacing_since: datetime | None = None  # when the data directories began to be replaced
-        self._placed = False
-        self._old: tuple[str, str] | None = None
+    def __init__(self, cluster: Cluster, planned: Plan, checks: Preflight, progress: Progress) -> None:
+        self._cluster, self._plan, self._checks, self._progress = cluster, planned, checks, progress
+        self._is_stopping = self._is_placed = False
+        self._lost: list[str] = []  # the nodes that may return with the old data
+        self.moved: tuple[str, str] | None = None  # the node and the folder of the old data, if the engine knows them
 
-    def run(self, progress: Progress, consent: up_steps.Consent) -> status.Assessment:
+    def run(self, consent: up_steps.Consent) -> status.Assessment:
         """Recover a backup while the cluster runs, replace the current data with it, and start the cluster.
 
         Raises:
@@ -164,78 +180,75 @@ class ClusterRestore:
         """
         cluster, node, recovery = self._cluster, self._plan.node, self._plan.recovery
         before = recovery.repository.history
-        with ExitStack() as watch, audited(cluster.project, "restore", node=node) as outcome:
+        with ExitStack() as watch, audited(cluster.project, "restore", node=node) as outcome, ExitStack() as hold:
             # The archive may not have seen the latest promotion.
             nodes = cluster.engine.observe().reachable
             highest = max(recovery.repository.highest, *(each.server.timeline for each in nodes), 1)
             recovery.repository = replace(recovery.repository, highest=highest)
             end = max([recovery.repository.last_segment[0], *(each.server.lsn for each in nodes)])
-            recovery.stage(node, progress, "primary", repository.restore_note(before, end, before.writer))
-            outcome.detail = recovery.choice.summary
-            with guard_hold.hold_until_primary(cluster.project):
-                observed = observe_after_stall(cluster.engine.observe)
-                primary = _node_with_data(cluster, observed)
-                if (
-                    not primary
-                    or node_to_restore(recovery.service, primary) != node
-                    or any(each.server.timeline > highest for each in observed.primaries)
-                ):
-                    hint = "repeat the command once there is a primary: haop status"
-                    problem = "another node is the primary now" if primary else "there is no longer a primary"
-                    raise Refused(f"{problem}; nothing was changed", hint=hint)
-                lost = require_hosts(cluster, despite_lost=True)
-                prepare_replacement(cluster)
-                stopped = "all nodes; their" if len(observed.nodes) > 1 else f"{node}; its"
-                with ExitStack() as until_stopped:
-                    if self._plan.keeps_sequences:
-                        recovery.warnings += until_stopped.enter_context(sequences.kept(cluster, node, progress))
-                    watch.enter_context(_Outage(cluster, progress, highest).ended_on_error())
-                    with progress.step(f"stop {stopped} data are kept until the new ones are complete"):
-                        self._replacing_since = SYSTEM_CLOCK.now()
-                        replacement.begin(cluster.project, "restore", are_older=True)
-                        self._old = cluster.restorable().activate_restored_data(node, primary)
-                        self._placed = True
-                # The history file has the time at which the recovery ended, but the old data were in use until now.
-                # The disk may be full.
-                with tolerated("the backups have no record of the time that this restore undoes"):
-                    since = recovery.choice.commit or recovery.choice.backup.ended
-                    for service in BackupService.all_of(cluster):
-                        service.run("undone", f"{since.timestamp():.6f}", str(before.timeline))
-                assessment = up.up(cluster, progress, consent)
-                if (now := assessment.status.primary) and now.name in lost:
-                    raise HaopError(
-                        f"{now.name} has returned meanwhile with the old data, and is the primary",
-                        hint="repeat the command",
-                    )
-                return assessment
+            note = repository.restore_note(before, end, before.writer)
+
+            def switch() -> AbstractContextManager[str]:
+                outcome.detail = recovery.choice.summary
+                hold.enter_context(guard_hold.hold_until_primary(cluster.project))
+                return self._switching(highest, watch)
+
+            destination = Destination(
+                cluster=cluster, node=node, note=note, command="restore", skips_ids=self._plan.skips_ids
+            )
+            self.moved = install(recovery, destination, self._checks, self._progress, switch=switch)
+            self._record_undone_time(before.timeline)
+            assessment = up.up(cluster, self._progress, consent)
+            if (now := assessment.status.primary) and now.name in self._lost:
+                raise HaopError(
+                    f"{now.name} has returned meanwhile with the old data, and is the primary",
+                    hint="repeat the command",
+                )
+            return assessment
+
+    @contextmanager
+    def _switching(self, highest: int, watch: ExitStack) -> Iterator[str]:
+        """Refuse if the roles have changed during the recovery; else yield the primary, which the block must stop."""
+        cluster, node, recovery = self._cluster, self._plan.node, self._plan.recovery
+        observed = observe_after_stall(cluster.engine.observe)
+        primary = _node_with_data(cluster, observed)
+        if (
+            not primary
+            or node_to_restore(recovery.service, primary) != node
+            or any(each.server.timeline > highest for each in observed.primaries)
+        ):
+            hint = "repeat the command once there is a primary: haop status"
+            problem = "another node is the primary now" if primary else "there is no longer a primary"
+            raise Refused(f"{problem}; nothing was changed", hint=hint)
+        self._lost = require_hosts(cluster, despite_lost=True)
+        prepare_replacement(cluster)
+        stopped = "all nodes; their" if len(observed.nodes) > 1 else f"{node}; its"
+        with ExitStack() as until_stopped:
+            if self._plan.keeps_sequences:
+                recovery.warnings += until_stopped.enter_context(sequences.kept(cluster, node, self._progress))
+            watch.enter_context(_Outage(cluster, self._progress, highest).ended_on_error())
+            with self._progress.step(f"stop {stopped} data are kept until the new ones are complete"):
+                self._is_stopping = True
+                yield primary
+                self._is_placed = True
+
+    def _record_undone_time(self, timeline: int) -> None:
+        """The history file has the time at which the recovery ended, but the old data were in use until now."""
+        choice = self._plan.recovery.choice
+        with tolerated("the backups have no record of the time that this restore undoes"):  # the disk may be full
+            for service in BackupService.all_of(self._cluster):
+                service.run("undone", f"{(choice.commit or choice.backup.ended).timestamp():.6f}", str(timeline))
 
     @property
     def interrupted(self) -> str:
         """The message for an operator who pressed Ctrl-C."""
-        if self._replacing_since is None or not (self._placed or replacement.pending(self._cluster.project)):
+        if not self._is_stopping or not (self._is_placed or replacement.pending(self._cluster.project)):
             return "nothing was changed"
         runtime = self._cluster.runtime
         replacing = not runtime.data or runtime.data.replacing(self._plan.node)
-        if not (self._placed or replacing):
+        if not (self._is_placed or replacing):
             return "the cluster still has its data; to start the nodes again: haop up"
         return "the restored data are in place; to start the cluster with them: haop up"
-
-    @property
-    def old_data(self) -> str | None:
-        """A message that says where the old data are, and how to delete them."""
-        if not (found := self._old or self._old_data_from_log()):
-            return None
-        (node, folder), spec = found, self._cluster.project.spec
-        inside = f"docker exec {spec.name}-{node}-1 " if spec.deployment.in_containers else ""
-        where = f"on host {spec.host_of(node)}: " if spec.hosts else ""
-        return f"the old data are kept; to delete them: {where}{inside}rm -rf {shlex.quote(folder)}"
-
-    def _old_data_from_log(self) -> tuple[str, str] | None:
-        """Return the node and the folder of the old data, as the node logged it at startup."""
-        lines = self._cluster.runtime.logs([self._plan.node], newest_first=True)
-        since = takewhile(lambda line: self._replacing_since is not None and line.at >= self._replacing_since, lines)
-        folders = (line.message.partition("those of before are in ")[2] for line in since if line.is_decision)
-        return next(((self._plan.node, folder) for folder in folders if folder), None)
 
 
 class _Outage(outage.Outage):

@@ -10,7 +10,9 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
+from haop.addons.unreplicated import unlogged
 from haop.backup import folder as repository_folder
+from haop.backup import vacuum
 from haop.backup.config import Archive, Offsite
 from haop.backup.records import FETCHED_BACKUPS
 from haop.backup.recovery import Recovery
@@ -20,15 +22,16 @@ from haop.core.cluster import Cluster
 from haop.core.operations import down, init, placement, render, up
 from haop.core.operations.apply import apply
 from haop.core.operations.init import InitOptions
-from haop.core.operations.status import Assessment
 from haop.core.project import CONFIG, ENV, differences, env_file, locks, rendering, toml_text
 from haop.core.state.records.runtimes import SERVICE_SECRETS
 from haop.errors import Refused
 from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
-from haop.restore.nodes import note_of_new_cluster
+from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks
+from haop.restore.nodes import Restored
 from haop.restore.origin import Origin
+from haop.restore.preflight import Preflight
 from haop.restore.request import CopyRequest
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
@@ -43,20 +46,33 @@ _SETTINGS = """
     )"""
 
 
-def create(source: Cluster, request: CopyRequest, progress: Operator) -> tuple[Cluster, Recovery]:
-    """Create the project of a staging cluster, and restore the source's backups onto its first node.
+def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: Operator) -> Restored:
+    """Create the project of a staging cluster, restore the source's backups into it, and start it.
 
     Raises:
-        HaopError: the restore failed or was refused; the new project is removed.
+        HaopError: the restore failed or was refused; the new project is removed, unless only its start failed.
     """
-    archive = BackupService.of(source, running=False).archive
-    offsite = request.offsite or request.source.store_time is not None
-    if offsite or not repository_folder.has_backups(Path(archive.repository)):
-        if Offsite.name not in source.project.spec.sidecars and not offsite:
-            hint = "copy that folder to this machine, or add an [offsite] store"
-            raise Refused(f"this machine has no backups in {archive.repository}", hint=hint)
-        OffsiteStore.of(source, request.source.store_time)
-        offsite = True
+    cluster, recovery = _create(source, request, checks, operator)
+    operator.remark(f"the copy differs from {source.project.root}:")
+    for difference in differences.between(source.project, cluster.project, {}):
+        operator.remark(f"  {difference}")
+    with locks.hold_project(cluster.project, "copy"):
+        assessment = up.up(cluster, operator, lambda _: True)
+    vacuum.rebuild_visibility_maps(cluster, operator)
+    for finding in unlogged.warnings(cluster, "in the copy"):
+        operator.warn(finding.message)
+    report_remarks(recovery, checks, operator)
+    if servers := _foreign_servers(cluster):
+        operator.warn(
+            f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
+            "before you use the copy, give these servers another address there, with ALTER SERVER",
+        )
+    checks.note(f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes")
+    return Restored(cluster, assessment, recovery)
+
+
+def _create(source: Cluster, request: CopyRequest, checks: Preflight, operator: Operator) -> tuple[Cluster, Recovery]:
+    offsite = _reads_store(source, request)
     with _new_project(source, request) as cluster:
         node = cluster.project.spec.nodes[0].name
         try:
@@ -64,29 +80,35 @@ def create(source: Cluster, request: CopyRequest, progress: Operator) -> tuple[C
         except Refused as error:  # its hint would name a haop.toml that is about to be deleted
             raise Refused(error.message, hint="choose other ports with --first-port, or another --name") from error
         reading = (
-            _from_store(source, cluster, request.source.store_time, progress)
+            _from_store(source, cluster, request.source.store_time, operator)
             if offsite
-            else _from_repository(source, cluster, progress)
+            else _from_repository(source, cluster, operator)
         )
         with reading as origin:
             recovery = origin.recovery(request.source)
-            recovery.stage(node, progress, "separate", note_of_new_cluster(recovery, is_copy=True))
-        cluster.restorable().activate_restored_data(node, node)
+            checks.check_plan(cluster, recovery, node)
+            checks.confirm()
+            note = note_of_new_cluster(recovery, is_copy=True)
+            install(recovery, Destination(cluster=cluster, node=node, note=note, command=None), checks, operator)
         detail = f"{source.project.spec.name}: {recovery.choice.summary}"
         cluster.project.record("copy", "done", at=SYSTEM_CLOCK.now(), detail=detail)
     return cluster, recovery
 
 
-def start(source: Cluster, cluster: Cluster, operator: Operator) -> Assessment:
-    """Tell the operator how a new staging cluster differs from its source, and start it."""
-    operator.remark(f"the copy differs from {source.project.root}:")
-    for difference in differences.between(source.project, cluster.project, {}):
-        operator.remark(f"  {difference}")
-    with locks.hold_project(cluster.project, "copy"):
-        return up.up(cluster, operator, lambda _: True)
+def _reads_store(source: Cluster, request: CopyRequest) -> bool:
+    """Return whether the backups come from the store: on request, or if the repository is not on this machine."""
+    archive = BackupService.of(source, running=False).archive
+    offsite = request.offsite or request.source.store_time is not None
+    if not offsite and repository_folder.has_backups(Path(archive.repository)):
+        return False
+    if Offsite.name not in source.project.spec.sidecars and not offsite:
+        hint = "copy that folder to this machine, or add an [offsite] store"
+        raise Refused(f"this machine has no backups in {archive.repository}", hint=hint)
+    OffsiteStore.of(source, request.source.store_time)
+    return True
 
 
-def foreign_servers(cluster: Cluster) -> list[str]:
+def _foreign_servers(cluster: Cluster) -> list[str]:
     """Return the foreign servers that have a user mapping, each with its database.
 
     They keep production's addresses and logins.

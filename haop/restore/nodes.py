@@ -1,16 +1,17 @@
 """Restores a cluster whose nodes have lost their data."""
 
 import logging
-import secrets
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import replace
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
 from functools import partial
 
-from haop.backup import choice, folder, repository
+from haop.addons.unreplicated import unlogged
+from haop.backup import choice, commands, folder
 from haop.backup.choice import Target
-from haop.backup.config import Offsite, archive_with_files, archives
+from haop.backup.config import Archive, Offsite, archives
 from haop.backup.recovery import Recovery
+from haop.backup.repository import Repository
 from haop.backup.service import BackupService, OffsiteStore, started
 from haop.backup.store import outdated_files
 from haop.core.cluster import Cluster, adopted_volume
@@ -22,13 +23,16 @@ from haop.core.project import locks
 from haop.core.project.audit import audited
 from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
+from haop.model.config.container import NODE
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.restore import sequences
 from haop.restore.cluster import node_to_restore, require_hosts
-from haop.restore.origin import Origin
-from haop.restore.request import Source
+from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks
+from haop.restore.origin import Origin, local_lineages, preview
+from haop.restore.preflight import Preflight
+from haop.restore.request import ClusterRequest, NodesRequest, Source
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
@@ -38,72 +42,173 @@ _LOG = logging.getLogger(__name__)
 WRITABLE = "the database takes writes: the application need not wait for the remaining steps"
 
 
-def up_from_backup(
-    cluster: Cluster,
-    source: Source,
-    operator: Operator,
-    report: Callable[[Recovery], None],
-    *,
-    prune: bool,
-    is_for_store: bool = False,
-    fit: Callable[[Cluster, Recovery], Cluster] | None = None,
-    start_application: Callable[[Cluster], None] | None = None,
-) -> tuple[Cluster, Assessment]:
-    """Restore a backup onto the first node, pass the recovery to `report`, and start the cluster.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Hooks:
+    """What the restore of a lost machine adds to that of its nodes."""
 
-    `fit` adapts a configuration that haop has written to the restored data. The user's own is only compared with the
-    store's. `start_application` is called once the database takes writes; without it the operator is told so.
+    is_for_store: bool = False  # the source's lineage and time mean nothing if a repository has the backups
+    # Adapts a configuration that haop has written to the restored data. The user's own is compared with the store's.
+    fit: Callable[[Cluster, Recovery], Cluster] | None = None
+    after_recovery: Callable[[Recovery], None] = lambda _: None
+    start_application: Callable[[Cluster], None] | None = None  # once the database takes writes
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """A cluster that runs on restored data."""
+
+    cluster: Cluster
+    assessment: Assessment
+    recovery: Recovery
+
+
+def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None:
+    """Return the request for a cluster that has no data to replace; None if it has.
+
+    Raises:
+        Refused: data would be replaced, and no target is named; or the options concern only lost nodes.
+    """
+    source, are_lost = request.source, _are_lost(cluster)
+    # A protected container may have data that haop cannot see.
+    container = cluster.runtime.state(NODE).state if cluster.project.spec.container else State.ABSENT
+    if not (request.has_target or (are_lost and container is State.ABSENT)):
+        hint = "find the commit of the mistake: haop backup changes; then give one of --before, --to-time, --to-name"
+        raise Refused(
+            "restore to which moment?", hint=f"{hint}, --to-lsn and --latest; what is possible: haop backup list"
+        )
+    if are_lost:
+        return NodesRequest(source=source, skips_ids=request.keeps_sequences is not False, dry_run=request.dry_run)
+    if source.lineage or source.store_time:
+        raise Refused(
+            "--line and --store-as-of are only for a cluster whose nodes have lost their data",
+            hint="to look at those backups beside this cluster, give the options to: haop copy FOLDER",
+        )
+    return None
+
+
+def _are_lost(cluster: Cluster) -> bool:
+    """Return whether no node may have data, so that there is nothing to replace.
+
+    Whose data a protected container has is known only while haop's services run on a repository. Without that, its
+    restore begins like this one, and keeps any data that it finds.
+    """
+    spec, state = cluster.project.spec, cluster.runtime.state
+    if spec.container:
+        has_archive = (
+            state(Archive.name).state is State.RUNNING and not BackupService.of(cluster).read(nowait=True).empty
+        )
+        return not (has_archive or cluster.engine.observe().primary)
+    states = {state(node.name).state for node in spec.nodes if not node.volume}  # see `_prepare`
+    return states <= {State.ABSENT, State.UNKNOWN} and not [*cluster.engine.observe().reachable]
+
+
+def plan(cluster: Cluster, request: NodesRequest, operator: Operator) -> tuple[NodesRequest, list[str]]:
+    """Return the request with the lineage that the operator has chosen, and the lines of its plan.
+
+    This only lists the backups. The restore reads the WAL, which it may first have to download.
+    """
+    spec, source = cluster.project.spec, request.source
+    _require_empty(cluster, [node.name for node in spec.nodes if not node.volume])
+    with operator.step("list the backups"):
+        local = commands.contents(cluster)
+        if is_in_store := _reads_store(cluster, local, source, is_for_store=False):
+            found = commands.offsite_contents(cluster, source.store_time)
+        else:
+            service = commands.fullest_service(cluster)
+            with started(cluster, service.name):
+                found = local_lineages(service)
+    source, summary = preview(found, source, operator, is_in_store=is_in_store)
+    where = f"into {spec.container}, which stops meanwhile" if spec.container else "and clone the other nodes"
+    lines = [f"restore {summary}, in {'the offsite store' if is_in_store else local.folder}, {where}"]
+    if spec.container:
+        lines.append("any data that it has are moved into a volume")
+    return replace(request, source=source), [*lines, *[sequences.SKIPPED] * bool(request.skips_ids)]
+
+
+def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator, hooks: Hooks) -> Restored:
+    """Restore a backup onto the first node, and start the cluster.
+
+    Raises:
+        Refused: a node has data, another cluster uses the repository, or the target cannot be reached.
     """
     for feature in features(cluster.deployment):
         feature.before_up_from_backup(cluster, operator)
     cluster = placement.for_up(up_steps.adapt_configuration(cluster, operator), operator)
-    recovery, origin = restore_first_node(cluster, source, operator, compares=not fit, is_for_store=is_for_store)
-    if fit:
-        cluster = fit(cluster, recovery)
+    recovery, origin = _restore_first_node(cluster, request, checks, operator, hooks)
+    if hooks.fit:
+        cluster = hooks.fit(cluster, recovery)
     else:
         with tolerated("haop.toml was not compared with the store's", HaopError, OSError, ValueError):
             outdated_files.warn(cluster.project, origin.configuration(), operator)
-    report(recovery)
-    if recovery.has_sequences:
+    report_remarks(recovery, checks, operator)
+    hooks.after_recovery(recovery)
+    offers_skip = recovery.has_sequences and request.skips_ids is None
+    if offers_skip:
         operator.warn(f"the lost data's sequences cannot be read: {sequences.REISSUED}", sequences.SKIP_AHEAD)
-    if archive_with_files(cluster.project.spec.sidecars) and not is_for_store:
-        hint = Hint(
-            "if they are lost too, get each folder or volume back before you start the application, with a time "
-            "before the loss: haop restore --path PATH --to-time TIME",
-            "restore",
-        )
-        operator.warn("only the database is restored, and not the application's files", hint)
+    elif recovery.has_sequences:
+        checks.note(sequences.SKIPPED if request.skips_ids else sequences.REISSUED)
 
     def announce(_: Cluster) -> None:
-        if recovery.has_sequences:
+        if offers_skip:
             operator.remark("the command of the hint above, which skips ids ahead, works from here on")
-        operator.remark(WRITABLE)
+        if checks.is_safe_to_start:
+            operator.remark(WRITABLE)
 
     assessment = up.up(
         cluster,
         operator,
         operator.consent,
-        prune=prune,
-        accept_loss=source.accept_loss,
-        on_writable=start_application or announce,
+        prune=request.prune,
+        accept_loss=request.source.accept_loss,
+        on_writable=hooks.start_application or announce,
     )
     if problem := origin.fetch_rest():
         operator.warn(problem, "they are still there: haop backup list --offsite")
-    return cluster, assessment
+    for finding in unlogged.warnings(cluster, "after a restore"):
+        operator.warn(finding.message)
+    return Restored(cluster, assessment, recovery)
 
 
-def restore_first_node(
-    cluster: Cluster, source: Source, progress: Operator, *, compares: bool, is_for_store: bool
+def _restore_first_node(
+    cluster: Cluster, request: NodesRequest, checks: Preflight, operator: Operator, hooks: Hooks
 ) -> tuple[Recovery, Origin]:
-    """Restore a backup onto the first node of a cluster without data; `haop up` then starts the cluster.
-
-    With `compares`, the caller will ask for the store's configuration.
-
-    Raises:
-        Refused: a node has data, another cluster uses the repository, or the target cannot be reached.
-    """
-    spec = cluster.project.spec
     services = BackupService.all_of(cluster, running=False)
+    _prepare(cluster, request.source, operator)
+    with _services_stopped_on_error(cluster):
+        service = _best_service(services, request.source.target)
+    node = node_to_restore(service, cluster.project.spec.nodes[0].name)
+    with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
+        store, source = _start_reading(service, request.source, is_for_store=hooks.is_for_store)
+        origin = Origin(service, store, operator)
+        with _with_offsite_hint(cluster, offered=store is None), ExitStack() as until_switch:
+            recovery = origin.recovery(source)
+            checks.check_plan(cluster, recovery, node)
+            checks.confirm()
+            if not hooks.fit:
+                origin.begin_configuration()
+            until_switch.enter_context(alongside(partial(_prepare_start, cluster)))
+
+            @contextmanager
+            def switch() -> Iterator[None]:
+                until_switch.close()
+                outcome.detail = recovery.choice.summary
+                service.run("restored")
+                yield
+
+            destination = Destination(
+                cluster=cluster,
+                node=node,
+                note=note_of_new_cluster(recovery),
+                command=replacement.FROM_BACKUP,
+                skips_ids=bool(request.skips_ids),
+            )
+            install(recovery, destination, checks, operator, switch=switch)
+    return recovery, origin
+
+
+def _prepare(cluster: Cluster, source: Source, operator: Operator) -> None:
+    """Create the services of a cluster without data, and refuse any other."""
+    spec = cluster.project.spec
     if source.store_time:
         OffsiteStore.of(cluster, source.store_time)
     declared.check(cluster)
@@ -112,48 +217,44 @@ def restore_first_node(
     # Only a container can tell whether an adopted volume is empty.
     _require_empty(cluster, [node.name for node in spec.nodes if not node.volume])
     folder.check(cluster, restoring=True)
-    prepare_machine(cluster, progress)
+    prepare_machine(cluster, operator)
     if spec.application.volumes:
-        named = (source for source, _, _ in spec.compose.mounts if not source.startswith("/"))
+        named = (volume for volume, _, _ in spec.compose.mounts if not volume.startswith("/"))
         adopted_volume.create_missing(cluster, *named)
     cluster.runtime.check(cluster.settings())
-    apply(cluster, progress)
+    apply(cluster, operator)
     _require_empty(cluster, [*spec.application.volumes])
-    with _services_stopped_on_error(cluster):
-        service = _best_service(services, source.target)
-    node = node_to_restore(service, spec.nodes[0].name)
-    with _services_stopped_on_error(cluster), audited(cluster.project, "restore", node=node) as outcome:
-        cluster.runtime.start(service.service)
-        found = service.read(nowait=True)
-        if found.receiving:
-            hint = "for a rehearsal or for staging, run this in its project: haop copy FOLDER"
-            raise Refused(f"a running cluster writes to {found.folder}", hint=hint)
-        if source.store_time and not (found.empty or is_for_store):
-            hint = "to restore from the offsite store, name an empty folder as backup.repository"
-            raise Refused(f"--store-as-of reads the offsite store, but {found.folder} has backups", hint=hint)
-        store = OffsiteStore.of(cluster, source.store_time) if found.empty and Offsite.name in spec.sidecars else None
-        if store:
-            cluster.runtime.start(store.service)
-        elif is_for_store:
-            source = replace(source, lineage=None, store_time=None)
-        elif Offsite.name in spec.sidecars and source.target == Target():
-            _LOG.warning(
-                "only %s is read. If that folder is an older copy, as from a snapshot of the machine, the offsite "
-                "store has later commits: to restore those, name an empty folder as backup.repository",
-                found.folder,
-            )
-        origin = Origin(service, store, progress)
-        with _with_offsite_hint(cluster, offered=store is None):
-            recovery = origin.recovery(source)
-            if compares:
-                origin.begin_configuration()
-            with alongside(partial(_prepare_start, cluster)):
-                recovery.stage(node, progress, "primary", note_of_new_cluster(recovery))
-        outcome.detail = recovery.choice.summary
-        service.run("restored")
-        replacement.begin(cluster.project, replacement.FROM_BACKUP, are_older=True)
-        cluster.restorable().activate_restored_data(node, node)
-    return recovery, origin
+
+
+def _start_reading(service: BackupService, source: Source, *, is_for_store: bool) -> tuple[OffsiteStore | None, Source]:
+    """Start the services that read the backups. Return the store, if they come from there, and what to restore."""
+    cluster = service.cluster
+    cluster.runtime.start(service.service)
+    found = service.read(nowait=True)
+    if _reads_store(cluster, found, source, is_for_store=is_for_store):
+        store = OffsiteStore.of(cluster, source.store_time)
+        cluster.runtime.start(store.service)
+        return store, source
+    if is_for_store:
+        return None, replace(source, lineage=None, store_time=None)
+    if Offsite.name in cluster.project.spec.sidecars and source.target == Target():
+        _LOG.warning(
+            "only %s is read. If that folder is an older copy, as from a snapshot of the machine, the offsite "
+            "store has later commits: to restore those, name an empty folder as backup.repository",
+            found.folder,
+        )
+    return None, source
+
+
+def _reads_store(cluster: Cluster, found: Repository, source: Source, *, is_for_store: bool) -> bool:
+    """Return whether the backups come from the store, as they do if the repository is empty."""
+    if found.receiving:
+        hint = "for a rehearsal or for staging, run this in its project: haop copy FOLDER"
+        raise Refused(f"a running cluster writes to {found.folder}", hint=hint)
+    if source.store_time and not (found.empty or is_for_store):
+        hint = "to restore from the offsite store, name an empty folder as backup.repository"
+        raise Refused(f"--store-as-of reads the offsite store, but {found.folder} has backups", hint=hint)
+    return found.empty and Offsite.name in cluster.project.spec.sidecars
 
 
 def _prepare_start(cluster: Cluster) -> None:
@@ -180,18 +281,15 @@ def _best_service(services: Sequence[BackupService], target: Target) -> BackupSe
     return max(services, key=rank)
 
 
-def note_of_new_cluster(recovery: Recovery, *, is_copy: bool = False) -> str:
-    """Return the note for the timeline history file that gives a restored cluster its own writer name."""
-    end, _ = recovery.repository.last_segment
-    writer = f"{SYSTEM_CLOCK.now():%Y%m%dT%H%M%SZ}-{secrets.token_hex(2)}"
-    return repository.restore_note(recovery.repository.history, end, repository.COPY_PREFIX * is_copy + writer)
-
-
 def _require_empty(cluster: Cluster, nodes: Sequence[str]) -> None:
     left = [name for name in nodes if cluster.runtime.state(name).state is not State.ABSENT]
     # A protected container makes new data at its first start. They do not admit haop, and are kept in a volume.
     if left and (cluster.deployment.manages_nodes or cluster.engine.observe().primary):
-        hint = Hint("to restore a cluster that has data: haop restore", "restore")
+        hint = Hint(
+            "to replace those data, start the cluster: haop up; then, with a target: haop restore cluster",
+            "restore",
+            "up",
+        )
         raise Refused(f"{' and '.join(left)} already {'have' if len(left) > 1 else 'has'} data", hint=hint)
 
 

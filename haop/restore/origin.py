@@ -6,7 +6,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from haop.backup import previous_version, repository
+from haop.backup import choice, previous_version, repository
 from haop.backup.recovery import Recovery
 from haop.backup.repository import Backup, Lineage, Repository, local_time
 from haop.backup.service import BackupService, OffsiteStore
@@ -47,15 +47,8 @@ class Origin:
             Refused: the target cannot be reached, or the lineage is ambiguous.
         """
         with self._operator.step("list the offsite store" if self._store else "read the repository"):
-            found = self._store.lineages() if self._store else self._local_lineages()
-        if not found and source.store_time:
-            hint = "name a later time with --store-as-of; the bucket must have kept its versions since then"
-            raise Refused(f"the offsite store had no backup at {local_time(source.store_time)}", hint=hint)
-        if not found:
-            hint = (
-                "check the store's path; if the backups were deleted, the key needs the right to list and read versions"
-            )
-            raise Refused("the offsite store has no backups", hint=hint)
+            found = self._store.lineages() if self._store else local_lineages(self._service)
+        _require_backups(found, source)
         self._lineage = lineage = self._choose(found, source)
         try:
             previous_version.require_version(lineage, self._postgres)
@@ -104,19 +97,13 @@ class Origin:
                 return f"the other backups were not fetched from the offsite store: {error.message}"
         return None
 
-    def _local_lineages(self) -> Sequence[Lineage]:
-        own = self._service.read(nowait=True)
-        found = [Lineage(name=repository.ORIGINAL_LINEAGE, repository=own)]
-        for writer in own.health.displaced:
-            other = self._service.displaced(writer).read(nowait=True)
-            found.append(
-                Lineage(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
-            )
-        return [*found, *self._service.previous_lineages(own)]
-
     def _choose(self, found: Sequence[Lineage], source: Source) -> Lineage:
         lineage = lineages.choose(
-            found, source.lineage, self._operator, candidates=self._candidates(found), describe=self._with_last_commits
+            found,
+            source.lineage,
+            self._operator,
+            candidates=_candidates(found, is_in_store=self._store is not None),
+            describe=self._with_last_commits,
         )
         if lineage.damaged:
             hint = "if the bucket keeps versions, name a time before the damage: --store-as-of TIME"
@@ -134,12 +121,6 @@ class Origin:
                 f"the lineage {lineage.name} has a repository of its own: {lineage.repository.folder}", hint=hint
             )
         return lineage
-
-    def _candidates(self, found: Sequence[Lineage]) -> Sequence[Lineage]:
-        """Return the lineages that may be production."""
-        if self._store:
-            return repository.active_lineages(found)
-        return [lineage for lineage in found if lineage.name not in found[0].repository.former]
 
     def _with_last_commits(self, found: Sequence[Lineage]) -> Sequence[Lineage]:
         with self._operator.step("read the last commit of each lineage"):
@@ -169,6 +150,50 @@ class Origin:
             self._store.fetch(self._lineage, segment, backups)
             first = self._fetched or segment
             self._fetched = min(segment[:8], first[:8]) + min(segment[8:], first[8:])
+
+
+def local_lineages(service: BackupService) -> Sequence[Lineage]:
+    """Return the lineages in a repository: its own, those of other writers, and those of previous versions."""
+    own = service.read(nowait=True)
+    found = [Lineage(name=repository.ORIGINAL_LINEAGE, repository=own)]
+    for writer in own.health.displaced:
+        other = service.displaced(writer).read(nowait=True)
+        found.append(
+            Lineage(name=writer, repository=other, restored_at=other.restores[-1].at if other.restores else None)
+        )
+    return [*found, *service.previous_lineages(own)]
+
+
+def preview(found: Sequence[Lineage], source: Source, operator: Operator, *, is_in_store: bool) -> tuple[Source, str]:
+    """Choose the lineage and the backup from a listing alone. Return the source with any answer, and a summary.
+
+    Raises:
+        Refused: the listing does not have the target.
+    """
+    _require_backups(found, source)
+    candidates = _candidates(found, is_in_store=is_in_store)
+    lineage = lineages.choose(found, source.lineage, operator, candidates=candidates)
+    route = choice.find_route(lineage.repository, source.target, SYSTEM_CLOCK.now())
+    if len(candidates) > 1:
+        source = replace(source, lineage=source.lineage or lineage.name)
+    of_lineage = f" of the lineage {lineage.name}" if len(found) > 1 else ""
+    return source, f"{route.title}, from backup {route.backups[0].id}{of_lineage}"
+
+
+def _require_backups(found: Sequence[Lineage], source: Source) -> None:
+    if not found and source.store_time:
+        hint = "name a later time with --store-as-of; the bucket must have kept its versions since then"
+        raise Refused(f"the offsite store had no backup at {local_time(source.store_time)}", hint=hint)
+    if not found:
+        hint = "check the store's path; if the backups were deleted, the key needs the right to list and read versions"
+        raise Refused("the offsite store has no backups", hint=hint)
+
+
+def _candidates(found: Sequence[Lineage], *, is_in_store: bool) -> Sequence[Lineage]:
+    """Return the lineages that may be production's."""
+    if is_in_store:
+        return repository.active_lineages(found)
+    return [lineage for lineage in found if lineage.name not in found[0].repository.former]
 
 
 def _confirm_possible_loss(recovery: Recovery, operator: Operator) -> None:

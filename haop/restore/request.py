@@ -65,6 +65,7 @@ class ClusterRequest(_Request):
     """Replace the data of a cluster with an earlier state."""
 
     source: Source
+    has_target: bool = True  # else `source` has the latest state, which may replace no data
     keeps_sequences: bool | None = None  # None: the operator has not said
 
 
@@ -110,13 +111,5 @@ class ProductionRequest(_Request):
     """End the rehearsal of a restored machine: it replaces production."""
 
 
-Request: TypeAlias = (
-    UndoRequest
-    | TableRequest
-    | FileRequest
-    | ClusterRequest
-    | NodesRequest
-    | CopyRequest
-    | MachineRequest
-    | ProductionRequest
-)
+# What `haop undo` and `haop restore` ask for.
+Request: TypeAlias = UndoRequest | TableRequest | FileRequest | ClusterRequest | MachineRequest | ProductionRequest

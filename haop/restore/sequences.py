@@ -1,7 +1,7 @@
-"""Keeps the sequences at their highest values through a restore of the whole cluster, so that no id is issued twice.
+"""Advances the sequences of restored data before any server starts on them, so that no id is issued twice.
 
-The values are read last, under locks that stay until the former primary stops, and are set before any server starts on
-the restored data.
+They get the former primary's values, which are read last, under locks that stay until it stops. If those are lost, they
+skip ahead.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,6 +18,8 @@ from haop.model.service import Endpoint, Job
 from haop.model.text import one_line
 from haop.system.progress import Progress
 
+_STEPS = 100_000
+SKIPPED = f"each sequence skips up to {_STEPS:,} ids ahead"
 REISSUED = "later ids will be issued again, and old links or tokens may then open other users' rows"
 # last_value is NULL until a new or restarted sequence is used. A short sequence keeps half of its remaining numbers.
 _ADVANCE = (
@@ -25,7 +27,7 @@ _ADVANCE = (
     "FROM (SELECT name, max_value, coalesce(last_value, nextval(name)) AS at "
     "FROM pg_sequences, format('%I.%I', schemaname, sequencename) AS name WHERE increment_by > 0 AND NOT cycle) AS s"
 )
-SKIP_AHEAD = f'skip ahead in each database, best before the application writes: haop psql --superuser -c "{_ADVANCE}"'
+SKIP_AHEAD = f'to skip ahead afterwards, in each database: haop psql --superuser -c "{_ADVANCE}"'
 
 _NOT_KEPT = "cannot keep the sequences, so nothing was changed"
 _NOT_KEPT_HINT = "remove the cause and repeat the command, or repeat it with --no-keep-sequences"
@@ -73,11 +75,23 @@ def kept(cluster: Cluster, node: str, progress: Progress) -> Iterator[list[str]]
                 endpoint = _primary(cluster)
                 former = {name: _hold(cluster, endpoint, name, sessions) for name in _databases(cluster, endpoint)}
                 say("inserts wait from here on")
-                with closing(cluster.runtime.run_job(node, _job(cluster, former), lambda _: None)) as output:
-                    lines = b"".join(output).decode().splitlines()
+                keep = query("restore/keep_sequences").format(
+                    position=_position(), sequences=query("restore/sequences").rstrip()
+                )
+                lines = _run(cluster, node, keep, former)
         except HaopError as error:
             raise HaopError(f"{_NOT_KEPT}: {error.message}", hint=_NOT_KEPT_HINT) from error
         yield _warnings(lines)
+
+
+def skip_ahead(cluster: Cluster, node: str, progress: Progress) -> None:
+    """Advance the sequences of the restored data beside `node` past the ids that the lost data may have issued."""
+    try:
+        with progress.step("skip ids ahead"):
+            _run(cluster, node, query("restore/skip_sequences").format(position=_position(), steps=_STEPS), {})
+    except HaopError as error:
+        hint = f"{_NOT_KEPT_HINT} (for a lost machine: --no-skip-ids)"
+        raise HaopError(f"cannot skip ids ahead, so the data were not restored: {error.message}", hint=hint) from error
 
 
 def _primary(cluster: Cluster) -> Endpoint:
@@ -119,15 +133,21 @@ def _hold(cluster: Cluster, endpoint: Endpoint, database: str, sessions: ExitSta
     return [f"{oid}:{name}:{last}" for oid, name, last in rows]
 
 
-def _job(cluster: Cluster, former: Mapping[str, Sequence[str]]) -> Job:
-    position, sequences = query("restore/sequence_position").rstrip(), query("restore/sequences").rstrip()
-    arguments = [query("restore/keep_sequences").format(position=position, sequences=sequences)]
+def _position() -> str:
+    return query("restore/sequence_position").rstrip()
+
+
+def _run(cluster: Cluster, node: str, statements: str, former: Mapping[str, Sequence[str]]) -> list[str]:
+    """Run SQL in each restored database beside `node`, and return the lines that `restore_sequences.sh` prints."""
+    arguments = [statements]
     for database, found in former.items():
         arguments.append(f"x{database.encode().hex()}")
         arguments += (" ".join(found[at : at + _PER_ARGUMENT]) for at in range(0, len(found), _PER_ARGUMENT))
     script = rendering.script("restore_sequences.sh", cluster.project.spec)
     image = cluster.engine.image if isinstance(cluster.engine, Upgradable) else None
-    return Job(name="sequences", script=script, arguments=tuple(arguments), environment={}, image=image)
+    job = Job(name="sequences", script=script, arguments=tuple(arguments), environment={}, image=image)
+    with closing(cluster.runtime.run_job(node, job, lambda _: None)) as output:
+        return b"".join(output).decode().splitlines()
 
 
 def _warnings(lines: Sequence[str]) -> list[str]:

@@ -7,11 +7,15 @@ from contextlib import AbstractContextManager
 import pytest
 
 from haop.backup.choice import Target
+from haop.cli.dialogue import Terminal
 from haop.core.cluster import Cluster
 from haop.core.operations import status
 from haop.core.operations.up import up
 from haop.restore.cluster import ClusterRestore, plan
 from haop.restore.nodes import WRITABLE
+from haop.restore.outcome import Kind
+from haop.restore.preflight import Preflight
+from haop.restore.request import ClusterRequest, Source
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import archived, await_archived, restored_rows, take_backup, write
@@ -36,7 +40,8 @@ def test_invalid_arguments_are_explained_and_change_nothing(shared: Cluster, hao
     where = ("-C", str(shared.project.root))
     before = query(shared, "SELECT nspname FROM pg_namespace ORDER BY 1")
     for arguments, code, message in (
-        (("restore",), 2, "restore to which moment?"),
+        (("restore", "cluster", "--yes"), 2, "restore to which moment?"),
+        (("restore", "cluster", "--latest", "--line", "original"), 2, "only for a cluster whose nodes have lost"),
         (("restore", "--latest", "--to-lsn", "0/1"), 2, "restore to which moment?"),
         (("restore", "--to-time", "some day"), 2, "--to-time: expected a moment"),
         (("restore", "--to-time", "2001-01-01"), 2, "possible: 20"),
@@ -83,10 +88,12 @@ class InterruptAfterStart(Quiet):
 
 
 def test_interrupted_restore_reports_which_data_are_in_place(shared: Cluster) -> None:
-    restoring = ClusterRestore(shared, plan(shared, Target(), Quiet()))
+    terminal = Terminal(assumes_yes=True)
+    checks, request = Preflight(Kind.CLUSTER, terminal), ClusterRequest(source=Source(), keeps_sequences=False)
+    restoring = ClusterRestore(shared, plan(shared, request, checks, terminal), checks, InterruptAfterStart())
     assert restoring.interrupted == "nothing was changed"
     with pytest.raises(KeyboardInterrupt):
-        restoring.run(InterruptAfterStart(), lambda _: True)
+        restoring.run(lambda _: True)
     assert restoring.interrupted.startswith("the restored data are in place")
     up(shared, Quiet())
     await_archived(shared)

@@ -1,5 +1,6 @@
 """A restore of the whole cluster issues no id twice, or says that it will."""
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -8,6 +9,7 @@ import pytest
 
 from haop.clients.postgres.connection import connected
 from haop.errors import HaopError
+from haop.model.service import State
 from tests import support
 from tests.backup.support import archived, await_archived, take_backup
 
@@ -61,7 +63,7 @@ def test_sequences_keep_their_highest_values_while_the_application_writes(runtim
         with ThreadPoolExecutor() as pool:
             writer = pool.submit(sign_up_until_stopped, shop)
             try:
-                done = haop(*where, "restore", "--to-name", "good", "--keep-sequences", "--yes")
+                done = haop(*where, "restore", "cluster", "--to-name", "good", "--yes")
             finally:
                 query(shop, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query ~ '^INSERT'")
         assert done.code == 0, done
@@ -73,3 +75,27 @@ def test_sequences_keep_their_highest_values_while_the_application_writes(runtim
         assert query(shop, "SELECT nextval('public.numbers')", ODD) == [(71,)]
         await_archived(shop)
         assert haop(*where, "backup", "verify").code == 0
+
+
+@pytest.mark.runtimes("local", "compose")
+def test_lost_nodes_skip_ids_ahead_before_they_start(runtime, haop):
+    with archived(runtime, more="times = []\naccept_same_disk = true") as shop:
+        where = ("-C", str(shop.project.root))
+        query(shop, SEQUENCES)
+        query(shop, "CREATE SEQUENCE public.short MAXVALUE 10; CREATE SEQUENCE public.odd INCREMENT 2")
+        query(shop, "CREATE SEQUENCE public.ring MAXVALUE 3 CYCLE; SELECT nextval('public.odd')")
+        take_backup(shop)
+        await_archived(shop)
+        assert haop(*where, "down", "--volumes", "--yes").code == 0
+
+        plan = haop(*where, "restore", "cluster", "--dry-run")
+        assert (plan.code, "skips up to 100,000 ids ahead" in plan.out) == (0, True), plan
+        assert "to confirm: --yes" in haop(*where, "restore", "cluster").err
+        assert {shop.runtime.state(node).state for node in ("db1", "db2")} == {State.ABSENT}
+        done = haop(*where, "restore", "cluster", "--yes", "--json")
+
+        outcome = json.loads(done.out)["outcome"]
+        assert (outcome["kind"], outcome["complete"], "haop psql" in done.err) == ("from-backup", True, False), done
+        assert query(shop, SIGN_UP) == [(100_002,)]
+        expected = {"unused": 100_001, "down": -200_001, "short": 6, "odd": 200_003, "ring": 1}
+        assert {name: query(shop, f"SELECT nextval('public.{name}')")[0][0] for name in expected} == expected

@@ -12,10 +12,12 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
+import typer
 
 from haop.backup.changes.model import Change, Columns, Kind, Listing, Query, Unread
 from haop.backup.commit import Commit
 from haop.backup.identifiers import parse_table_name
+from haop.cli import commit_choice
 from haop.cli.dialogue import Terminal
 from haop.cli.output import show
 from haop.cli.output.changes import listed
@@ -90,12 +92,15 @@ def archive(folder, monkeypatch):
             )
         )
 
-    def restore(_cluster, target, selection, **_options):
+    def choose_and_end(cluster, selection):
+        target, selection = real_choice(cluster, selection)
         archive.restores.append((target.before, selection.database, selection.tables))
+        raise typer.Exit
 
+    real_choice = commit_choice.choose
     monkeypatch.setattr("haop.backup.changes.listing.find", find)
     monkeypatch.setattr("haop.restore.tables.restore.destination", lambda *_: None)
-    monkeypatch.setattr("haop.cli.commands.restore._restore_tables", restore)
+    monkeypatch.setattr(commit_choice, "choose", choose_and_end)
     monkeypatch.setattr(type(SYSTEM_CLOCK), "now", lambda _: NOW)
     return archive
 
@@ -370,7 +375,11 @@ def test_bad_input_is_refused_before_any_wal_is_read(archive, changes):
 
 
 @pytest.mark.parametrize("name", ['It\'s $a."b"', "[red]注文", "a\n\x1b[2J\\\u202e", "-x"])
-def test_next_command_restores_all_tables_of_the_commit_with_odd_names(archive, changes, haop, name):
+def test_next_command_restores_all_tables_of_the_commit_with_odd_names(archive, changes, haop, monkeypatch, name):
+    def carry_out(_ctx, request, **_options):
+        archive.restores.append((request.target.before, request.database, [*map(parse_table_name, request.tables)]))
+
+    monkeypatch.setattr("haop.cli.commands.restore.carry_out", carry_out)
     commit = Commit(DROP.commit.lsn, 2)
     tables = [(name, name), ("public", "orders")]
     archive.changes = [replace(DROP, commit=commit, database=name, table=each, oid=None) for each in tables]

@@ -28,15 +28,16 @@ from haop.cli.output import (
     backup,
     changes,
     check,
+    cluster,
     doctor,
     drill_history,
     drill_results,
     follow,
     guard,
     move,
+    outcome,
     protect,
     report,
-    restore,
     roles,
     show,
 )
@@ -60,6 +61,7 @@ from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
 from haop.model.service import ServiceState, State
+from haop.restore.outcome import Check, Kind, Remark, RestoreOutcome, Verdict
 from haop.steps.follow.application.readiness import Problem, Readiness
 from haop.steps.follow.drill import FollowerDrillResult
 from haop.steps.move.plan import MovePlan
@@ -239,7 +241,10 @@ def _diagnostics() -> Documents:
 def _others() -> Documents:
     yield _run("explain", FINDING.code)
     yield "(error)", _run("status", code=2)[1]
-    yield "copy", restore.staging_cluster_started(CLUSTER, SEEN)
+    remarks = [Remark(verdict, "a remark", "a hint", Check.ROOM) for verdict in Verdict]
+    ended = RestoreOutcome(kind=Kind.COPY, restored=["the latest state"], remarks=remarks)
+    for command in ("copy", "restore cluster", "restore machine"):
+        yield command, outcome.result(ended, status=cluster.started(CLUSTER, SEEN))
     yield "switchover", roles.switchover(Mock(old="db1", new="db2"), [FINDING], done=True)
     arrived = Mock(cluster=CLUSTER, assessment=SEEN, expected=(), accepted=())
     yield "move", move.result(MoveOutcome(MovePlan(source=ROOT, target=Path("/srv/new")), arrived))

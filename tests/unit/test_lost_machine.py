@@ -96,6 +96,13 @@ def test_stand_in_has_the_volume_that_the_applications_file_will_name(tmp_path, 
     assert [Path(each).name for each in found.stand_in] == ["docker-compose.yml", "docker-compose.override.yml"]
 
 
+def test_stand_in_takes_the_place_of_the_lost_file_and_not_of_one_with_its_name(tmp_path):
+    (tmp_path / "prod.yaml").write_text("the user's")
+    found = compose_files.find(lost("shop_data", files=("deploy/prod.yaml",)), tmp_path)
+    assert [*found.stand_in] == [str(tmp_path / "deploy/prod.yaml")]
+    assert "--project-directory . -f deploy/prod.yaml" in found.command
+
+
 def test_missing_one_of_several_compose_files_is_refused(tmp_path):
     (tmp_path / "base.yml").touch()
     with pytest.raises(Refused, match=r"started with prod\.yml"):

@@ -36,6 +36,7 @@ MODULES = {
     "join": "haop.cli.commands.setup",
     "backup": "haop.cli.commands.backup",
     "restore": "haop.cli.commands.restore",
+    "undo": "haop.cli.commands.restore",
     "restore-point": "haop.cli.commands.restore",
     "copy": "haop.cli.commands.restore",
     "guard": "haop.cli.commands.guard",

@@ -8,12 +8,7 @@ import typer
 from haop.cli import defer_collection, habits
 from haop.cli.commands import restore_options
 from haop.cli.commands.restore_options import (
-    BeforeOption,
-    LineOption,
-    LsnOption,
-    NameOption,
-    StoreTimeOption,
-    TimeOption,
+    HiddenText,
 )
 from haop.cli.dialogue import Terminal, warn_of_variables
 from haop.cli.help import Task, listed
@@ -28,15 +23,11 @@ if TYPE_CHECKING:
     from haop.core.cluster import Cluster
     from haop.core.operations.status import Assessment
 
-_FROM_BACKUP = "If all nodes have lost their data: begin with the backups; by default their latest state."
 _CARRY_EDITS = (
     "Write into haop.toml what was changed by ALTER SYSTEM, or in the Compose service of an adopted database. "
     "A terminal asks; --yes alone carries nothing."
 )
-_ACCEPT_LOSS = (
-    "With --from-backup: restore what comes before damaged or missing WAL. Over several hosts: start although a host "
-    "that does not answer may have later data."
-)
+_ACCEPT_LOSS = "Over several hosts: start although a host that does not answer may have later data."
 
 
 def register(app: typer.Typer) -> None:
@@ -75,13 +66,13 @@ def up(
             "--prune", help="Remove nodes and services that haop.toml no longer lists, with their data. Asks first."
         ),
     ] = False,
-    from_backup: Annotated[bool, typer.Option("--from-backup", help=_FROM_BACKUP)] = False,
-    before: BeforeOption = None,
-    to_time: TimeOption = None,
-    to_name: NameOption = None,
-    to_lsn: LsnOption = None,
-    line: LineOption = None,
-    store_as_of: StoreTimeOption = None,
+    from_backup: Annotated[bool, typer.Option("--from-backup", hidden=True)] = False,
+    before: HiddenText = None,
+    to_time: HiddenText = None,
+    to_name: HiddenText = None,
+    to_lsn: HiddenText = None,
+    line: HiddenText = None,
+    store_as_of: HiddenText = None,
     accept_loss: Annotated[bool, typer.Option("--accept-loss", help=_ACCEPT_LOSS)] = False,
     carry_edits: Annotated[bool, typer.Option("--carry-edits", help=_CARRY_EDITS)] = False,
     _detach: Annotated[
@@ -111,8 +102,6 @@ def up(
       haop up --carry-edits --yes
                               also apply ALTER SYSTEM, and the edits of an adopted service, on all nodes
       haop up --prune         after removing a node or a host from haop.toml
-      haop up --from-backup   after the loss of all nodes
-      haop up --from-backup --to-time "2026-01-31 12:00"
     """
     defer_collection()
     from haop.cli.commands.guard import offer_install
@@ -120,20 +109,15 @@ def up(
     from haop.cli.output import status
     from haop.core.operations import heal
 
-    terminal = Terminal(yes)
-    source = restore_options.parse_source(
-        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, store_time=store_as_of
-    )
-    hint = Hint(
-        "after the loss of all nodes: haop up --from-backup; for a cluster that has data: haop restore", "restore", "up"
-    )
-    if not from_backup and (before or to_time or to_name or to_lsn or line or store_as_of):
-        raise Refused("a target, --line and --store-as-of are options of --from-backup", hint=hint)
-    if from_backup and carry_edits:
-        raise Refused("--from-backup takes no --carry-edits", hint=Hint("afterwards: haop up --carry-edits", "up"))
-    cluster = open_cluster(ctx, changing="up", replacing=from_backup, reads=Reads.FOLDER)
-    if accept_loss and not (from_backup or cluster.project.spec.hosts):
-        raise Refused("on one machine --accept-loss is an option of --from-backup", hint=hint)
+    if from_backup:
+        _from_backup(ctx, prune=prune, yes=yes, as_json=as_json)
+        return
+    terminal, hint = Terminal(yes), Hint("to restore the data from backups: haop restore cluster", "restore")
+    if before or to_time or to_name or to_lsn or line or store_as_of:
+        raise Refused("a target, --line and --store-as-of are options of a restore", hint=hint)
+    cluster = open_cluster(ctx, changing="up", reads=Reads.FOLDER)
+    if accept_loss and not cluster.project.spec.hosts:
+        raise Refused("on one machine --accept-loss is an option of a restore", hint=hint)
     show(results.before_first_up(cluster.project))
     warn_of_variables(cluster.project)
     heal.confirm_repair(cluster, terminal)
@@ -142,33 +126,30 @@ def up(
         from haop.steps.drift import rollback
         from haop.steps.follow import follower
 
-        if from_backup or prune:
-            raise Refused("a follower takes neither --from-backup nor --prune", hint=only_up())
+        if prune:
+            raise Refused("a follower takes no --prune", hint=only_up())
         if carry_edits:
             terminal.warn("a follower carries no edits: it gets its configuration from the other machine")
         start = partial(follower.up, progress=terminal)
         show(status.result(cluster.project.spec, rollback.guarded(cluster, terminal, start, recover=start)), as_json)
         return
-    if from_backup:
-        from haop.addons.unreplicated import unlogged
-        from haop.cli.output import restore
-        from haop.restore.nodes import up_from_backup
-
-        if container := cluster.project.spec.container:
-            question = f"This stops {container}, and moves any data that it has into a volume."
-            terminal.confirm_name(question, cluster.project.spec.name)
-        cluster, assessment = up_from_backup(
-            cluster, source, terminal, lambda recovery: show(restore.recovered(recovery, err=as_json)), prune=prune
-        )
-        for finding in unlogged.warnings(cluster, "after a restore"):
-            terminal.warn(finding.message)
-    else:
-        cluster, assessment = _start(cluster, terminal, prune=prune, accept_loss=accept_loss, carry_edits=carry_edits)
+    cluster, assessment = _start(cluster, terminal, prune=prune, accept_loss=accept_loss, carry_edits=carry_edits)
     try:
         show(results.started(cluster, assessment), as_json)
     finally:  # also if the cluster is degraded
         if assessment.status.primary and not (yes or as_json):
             offer_install(ctx)
+
+
+def _from_backup(ctx: typer.Context, *, prune: bool, yes: bool, as_json: bool) -> None:
+    """Carry out the former spelling of `haop restore cluster`, for nodes without data."""
+    from haop.cli.commands import restore_cluster
+    from haop.restore.request import NodesRequest
+
+    request = NodesRequest(source=restore_options.parse_source(ctx.params), prune=prune, is_former_spelling=True)
+    if ctx.params["carry_edits"]:
+        raise Refused("--from-backup takes no --carry-edits", hint=Hint("afterwards: haop up --carry-edits", "up"))
+    restore_cluster.lost_nodes(ctx, request, Policy.of(up), yes=yes, as_json=as_json)
 
 
 def _start(

@@ -1,234 +1,399 @@
-"""restore, copy: the cluster, a table or a new project from the backups."""
+"""undo, restore, copy: each command builds a request, which `carry_out` takes to its restore."""
 
-import shlex
-from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, assert_never
 
 import typer
 
-from haop.cli.commands import restore_options
+from haop.cli.commands import restore_former
+from haop.cli.commands.cluster import up
 from haop.cli.commands.restore_options import (
     AcceptLossOption,
     BeforeOption,
+    HiddenText,
+    LatestOption,
     LineOption,
     LsnOption,
     NameOption,
     StoreTimeOption,
     TimeOption,
+    given_options,
+    has_target,
+    listing_command,
+    parse_commits,
+    parse_source,
     parse_target,
 )
 from haop.cli.dialogue import Terminal
-from haop.cli.help import Task, listed
-from haop.cli.opening import Reads, open_cluster
+from haop.cli.help import HabitGroup, Task, listed
 from haop.cli.options import DryRunOption, JsonOption, YesOption, folder
-from haop.cli.output import show
 from haop.cli.policy import Policy, When
 from haop.errors import Refused
+from haop.model.hint import Hint
 
 if TYPE_CHECKING:
-    from haop.backup.choice import Target
-    from haop.core.cluster import Cluster
+    from haop.restore.request import Request
 
-TablesOption = Annotated[
-    list[str] | None,
-    typer.Option("--table", metavar="SCHEMA.TABLE", help="Only this table, into a new schema; may be repeated."),
-]
-SchemasOption = Annotated[
-    list[str] | None,
-    typer.Option("--schema", metavar="SCHEMA", help="Only this schema, into a new one; may be repeated."),
-]
 DatabaseOption = Annotated[
-    str | None,
-    typer.Option(
-        "--database", "-d", metavar="NAME", help="Database of --table and --schema; default: the application's."
-    ),
+    str | None, typer.Option("--database", "-d", metavar="NAME", help="Default: the application's database.")
 ]
-UsernameOption = Annotated[
-    str | None,
-    typer.Option(
-        "--username", "-U", metavar="ROLE", help="Role of haop.toml that gets these tables; default: the owner."
-    ),
-]
+SqlOnlyOption = Annotated[bool, typer.Option("--sql-only", help="Stop at the SQL file that would do it.")]
 
-
-_UNDO = "Take back the changes of rows of this commit, or of FIRST..LAST, and keep later work."
-_OTHERS = "With --undo FIRST..LAST: also undo the other commits to those tables in that range."
-_SEQUENCES = "For the whole cluster: keep each sequence at its highest value; default: ask, and no with --yes."
-_PATH = "Only this file or folder of the application, beside the present one; in a volume: VOLUME/PATH."
-_FROM = "After a lost machine: the offsite store (s3:// or sftp://), or its recovery file."
-_PRODUCTION = "With or after --from: this machine replaces production, and is no rehearsal."
-_BACKUP = "With --from: folder for backups on this machine; default: the former one, or a new one."
-_OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
-
-
-def register(app: typer.Typer) -> None:
-    from haop.cli.commands.backup import restore_point
-
-    app.command()(restore)
-    app.command()(copy)
-    app.command("restore-point")(restore_point)
-
-
-@Policy(
+_RESTORES = Policy(
     also_on=("protected container",),
     lock="needs etcd",
     destroys=When(unless=("dry_run",)),
     in_copied_folder="runs",
     traits=(),
 )
+_WHICH = Hint(
+    "to find the mistake: haop backup changes; for changed rows: haop undo COMMIT; else: haop restore table NAME, "
+    "haop restore file PATH, haop restore cluster, or haop restore machine FILE",
+    "restore",
+)
+_OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
+
+app = typer.Typer(cls=HabitGroup, rich_markup_mode=None)
+
+
+def register(root: typer.Typer) -> None:
+    from haop.cli.commands.backup import restore_point
+
+    root.command()(undo)
+    root.add_typer(app, name="restore")
+    root.command()(copy)
+    root.command("restore-point")(restore_point)
+
+
+def carry_out(ctx: typer.Context, request: "Request", *, yes: bool, as_json: bool) -> None:
+    """Run the restore that a request asks for, and print its plan or its outcome."""
+    from haop.cli.restore import partial
+    from haop.restore import request as requests
+
+    match request:
+        case requests.UndoRequest():
+            partial.undo(ctx, request, yes=yes, as_json=as_json)
+        case requests.TableRequest():
+            partial.table(ctx, request, yes=yes, as_json=as_json)
+        case requests.FileRequest():
+            partial.file(ctx, request, yes=yes, as_json=as_json)
+        case requests.ClusterRequest():
+            from haop.cli.commands import restore_cluster
+
+            restore_cluster.cluster(ctx, request, Policy.of(up), yes=yes, as_json=as_json)
+        case requests.MachineRequest():
+            from haop.cli.commands import restore_machine
+
+            restore_machine.machine(ctx, request, yes=yes, as_json=as_json)
+        case requests.ProductionRequest():
+            from haop.cli.commands import restore_machine
+
+            restore_machine.confirm_production(ctx, request, Policy.of(up), yes=yes, as_json=as_json)
+        case _:
+            assert_never(request)
+
+
+@_RESTORES
+@listed(Task.BACKUP, 2)
+def undo(
+    ctx: typer.Context,
+    commits: Annotated[str, typer.Argument(metavar="COMMIT", help="Of haop backup changes; or FIRST..LAST.")],
+    tables: Annotated[
+        list[str] | None, typer.Option("--table", metavar="NAME", help="Only this table; may be repeated.")
+    ] = None,
+    database: Annotated[
+        str | None, typer.Option("--database", "-d", metavar="NAME", help="Default: the commit's database.")
+    ] = None,
+    with_other_commits: Annotated[
+        bool, typer.Option("--with-other-commits", help="Also undo the other commits of the range.")
+    ] = False,
+    skip_conflicts: Annotated[
+        bool, typer.Option("--skip-conflicts", help="Leave out the rows that later work has changed.")
+    ] = False,
+    sql_only: SqlOnlyOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Take back a commit's changes of rows, and keep all later work.
+
+    haop shows what would change, asks, and changes it in one transaction.
+
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
+
+    \b
+    Examples:
+      haop undo 0/7B90D48
+      haop undo 0/7B90D48..0/7B93A10 --table public.orders
+    """
+    from haop.backup.identifiers import parse_table_name
+    from haop.restore.request import UndoRequest
+
+    if skip_conflicts and sql_only:
+        hint = "leave it out, and run the file with: -v skip_conflicts=on"
+        raise Refused("--skip-conflicts has no effect with --sql-only", hint=hint)
+    request = UndoRequest(
+        commits=parse_commits(commits),
+        tables=[*map(parse_table_name, tables or ())],
+        database=database,
+        with_other_commits=with_other_commits,
+        applies=not sql_only,
+        skips_conflicts=skip_conflicts,
+        dry_run=dry_run,
+    )
+    carry_out(ctx, request, yes=yes, as_json=as_json)
+
+
+# `restore_former.request` reads these parameters from the context.
+@app.callback(invoke_without_command=True)
+@_RESTORES
 @listed(Task.BACKUP, 2)
 def restore(
     ctx: typer.Context,
-    undo: Annotated[str | None, typer.Option("--undo", metavar="COMMIT", help=_UNDO)] = None,
-    with_other_commits: Annotated[bool, typer.Option("--with-other-commits", help=_OTHERS)] = False,
+    undo: HiddenText = None,
+    with_other_commits: Annotated[bool, typer.Option("--with-other-commits", hidden=True)] = False,
+    before: HiddenText = None,
+    to_time: HiddenText = None,
+    to_name: HiddenText = None,
+    to_lsn: HiddenText = None,
+    latest: Annotated[bool, typer.Option("--latest", hidden=True)] = False,
+    table: Annotated[list[str] | None, typer.Option(hidden=True)] = None,
+    schema: Annotated[list[str] | None, typer.Option(hidden=True)] = None,
+    database: Annotated[str | None, typer.Option("--database", "-d", hidden=True)] = None,
+    username: Annotated[str | None, typer.Option("--username", "-U", hidden=True)] = None,
+    path: HiddenText = None,
+    source: Annotated[str | None, typer.Option("--from", hidden=True)] = None,
+    production: Annotated[bool, typer.Option("--production", hidden=True)] = False,
+    backup: HiddenText = None,
+    no_files: Annotated[bool, typer.Option("--no-files", hidden=True)] = False,
+    line: HiddenText = None,
+    store_as_of: HiddenText = None,
+    image: HiddenText = None,
+    postgres: Annotated[int | None, typer.Option(hidden=True)] = None,
+    keep_sequences: Annotated[bool | None, typer.Option("--keep-sequences/--no-keep-sequences", hidden=True)] = None,
+    accept_loss: Annotated[bool, typer.Option("--accept-loss", hidden=True)] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", hidden=True)] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", hidden=True)] = False,
+) -> None:
+    """Get a table, a file, the whole cluster or a lost machine back.
+
+    To find a mistake and the command that mends it: haop backup changes. For changed or deleted rows: haop undo. Each
+    restore ends with what came back, and with what is missing or unknown.
+
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
+
+    \b
+    Examples:
+      haop restore table public.orders --before 0/7A3F120
+      haop restore file ./uploads/logo.png --to-time "yesterday 14:00"
+      haop restore cluster --to-time "2026-01-31 12:00"
+      haop restore machine shop-recovery.env
+    """
+    given = given_options(ctx.params)
+    if command := ctx.invoked_subcommand:
+        if given:
+            raise Refused(
+                f"options come after '{command}'", hint=Hint(f"see them: haop restore {command} --help", "restore")
+            )
+    elif given <= {"yes", "dry_run"}:
+        raise Refused("restore what?", hint=_WHICH)
+    else:
+        carry_out(ctx, restore_former.request(ctx.params), yes=yes, as_json=False)
+
+
+@app.command()
+@_RESTORES
+def table(
+    ctx: typer.Context,
+    names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="As orders or app.orders.")] = None,
+    schemas: Annotated[
+        list[str] | None, typer.Option("--schema", metavar="NAME", help="A whole schema; may be repeated.")
+    ] = None,
     before: BeforeOption = None,
     to_time: TimeOption = None,
     to_name: NameOption = None,
     to_lsn: LsnOption = None,
-    latest: Annotated[bool, typer.Option("--latest", help="To the last transaction that is archived.")] = False,
-    table: TablesOption = None,
-    schema: SchemasOption = None,
+    latest: LatestOption = False,
     database: DatabaseOption = None,
-    username: UsernameOption = None,
-    path: Annotated[str | None, typer.Option("--path", metavar="PATH", help=_PATH)] = None,
-    source: Annotated[str | None, typer.Option("--from", metavar="URL", help=_FROM)] = None,
-    production: Annotated[bool, typer.Option("--production", help=_PRODUCTION)] = False,
-    backup: Annotated[str | None, typer.Option(metavar="DIR", help=_BACKUP)] = None,
-    no_files: Annotated[bool, typer.Option("--no-files", help="With --from: only the database.")] = False,
-    line: LineOption = None,
-    store_as_of: StoreTimeOption = None,
-    image: Annotated[str | None, typer.Option(help="With --from: another image for the database.")] = None,
-    postgres: Annotated[int | None, typer.Option(help="With --from: the major version, if haop asks for it.")] = None,
-    keep_sequences: Annotated[
-        bool | None, typer.Option("--keep-sequences/--no-keep-sequences", help=_SEQUENCES, show_default=False)
+    username: Annotated[
+        str | None, typer.Option("--username", "-U", metavar="ROLE", help="Who gets them; default: the owner.")
     ] = None,
     accept_loss: AcceptLossOption = False,
+    sql_only: SqlOnlyOption = False,
     dry_run: DryRunOption = False,
     yes: YesOption = False,
+    as_json: JsonOption = False,
 ) -> None:
-    """Undo a mistake, or restore a table, a file or the whole cluster as it was at a point in time.
+    """Bring dropped tables back, or put their earlier state beside them.
 
-    --undo takes back deletes, updates, inserts and truncations. It compares the tables before and after the commits,
-    and prints the command that makes the changes in one transaction. With --table, it leaves other tables as they are.
+    A table that exists is never replaced. Without a target, a terminal lists the table's last changes, and asks which
+    one was the mistake.
 
-    With a target and --table or --schema, current data do not change: the tables appear in a new schema to copy from.
-    Otherwise the whole cluster goes back, and what was written since then is gone from the database. The old data of
-    the primary are kept beside the new ones until you delete them; the applications connect as before.
-    The application's files stay as they are; --path brings one back. haop offers to keep the sequences, so that no id
-    is issued twice; in a script, give --keep-sequences.
-
-    To find the commit for --undo or --before: haop backup changes. In a terminal and without --yes, --table needs no
-    target: haop shows the table's last changes, and asks which one was the mistake.
-
-    After a lost machine, run --from in your application's folder, or in an empty one. haop writes its project again,
-    and starts the database; by default in its latest state. The store's key and OFFSITE_PASSWORD come from the
-    environment, from the recovery file in this folder, or from questions. Until you confirm that it replaces
-    production, which --yes does not do, the project sends no heartbeat and deletes nothing in the store.
-    If the store has the application's files, they come back too, with its images. haop starts the application only
-    as production, or if you agree at a terminal.
-
-    The backup and the WAL are verified first. If the target cannot be reached, haop says what is missing and changes
-    nothing.
-
-    \b
-    Exit codes: 0 done, 1 failed, 2 refused (the target cannot be restored; not confirmed), 3 done, but the status has
-    warnings or a table lacks rows, 4 no primary.
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
 
     \b
     Examples:
-      haop restore --undo 0/7B90D48
-      haop restore --undo 0/7B90D48..0/7B93A10 --with-other-commits
-      haop restore --table public.orders
-      haop restore --table public.orders --before 0/7A3F120
-      haop restore --table public.orders --to-time "2026-01-31 12:00"
-      haop restore --table pages --database wiki --latest
-      haop restore --to-name before-migration-42 --dry-run
-      haop restore --latest
-      haop restore --before 0/7A3F120 --keep-sequences --yes
-      haop restore --path ./uploads/logo.png --to-time "2026-01-31 12:00"
-      haop restore --from s3://backups/shop
-      haop restore --from shop-recovery.env --production --yes
+      haop restore table public.orders
+      haop restore table --schema app --before 0/7A3F120
     """
-    from haop.cli.restore import partial as parts
-    from haop.restore.request import FileRequest, TableRequest, UndoRequest
+    from haop.restore.request import TableRequest
 
-    has_target = latest or {to_time, to_name, to_lsn, before} != {None}
-    partial = bool(table or schema) or database is not None or username is not None
-    restore_options.require_fitting(ctx.params)
-    if undo is not None:
-        from haop.backup.identifiers import parse_table_name
-
-        names = [*map(parse_table_name, table or [])]
-        commits = restore_options.parse_commits(undo)
-        parts.undo(
-            ctx,
-            UndoRequest(
-                commits=commits,
-                tables=names,
-                database=database,
-                with_other_commits=with_other_commits,
-                applies=False,
-                dry_run=dry_run,
-                is_former_spelling=True,
-            ),
-            yes=yes,
-            as_json=False,
-        )
-        return
-    if path is not None and (partial or production or accept_loss or source is not None):
-        raise Refused("--path takes only a target, such as --latest", hint="leave out the other options")
-    if source is not None:
-        from haop.cli.commands.restore_from import from_store
-        from haop.restore.machine.plan import Options
-
-        if partial:
-            raise Refused("--from restores the whole project", hint="restore single tables afterwards, without --from")
-        if latest:  # it refuses a second target
-            parse_target(to_time, to_name, to_lsn, before, latest=True)
-        request = restore_options.parse_source(
-            to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, store_time=store_as_of
-        )
-        options = Options(
-            backup=backup, postgres=postgres, image=image, is_production=production, with_files=not no_files
-        )
-        from_store(ctx, source, request, options, dry_run=dry_run, yes=yes)
-        return
-    if production:
-        from haop.cli.commands.restore_from import confirm_production
-
-        if has_target or partial or accept_loss or dry_run:
-            raise Refused("without --from, --production only ends a rehearsal", hint="give no other option with it")
-        confirm_production(ctx, yes=yes)
-        return
-    if path is not None:
-        if not has_target:
-            raise Refused("--path needs a target", hint="add --to-time TIME, --to-name NAME or --latest")
-        at = parse_target(to_time, to_name, to_lsn, before, latest=latest)
-        parts.file(
-            ctx, FileRequest(path=path, target=at, dry_run=dry_run, is_former_spelling=True), yes=yes, as_json=False
-        )
-        return
-    target = None
-    if has_target or not table or yes or not Terminal().can_answer:
-        listing = _listing_command(table or [], database)
+    if not (names or schemas):
+        raise Refused("restore which table?", hint="name it, or give --schema; to find it: haop backup changes")
+    target, listing = None, listing_command(names or (), database)
+    if has_target(ctx.params) or yes or not (names and Terminal().can_answer):
         target = parse_target(to_time, to_name, to_lsn, before, latest=latest, listing=listing)
-    if target and not partial:
-        cluster = open_cluster(ctx, changing=None if dry_run else "restore")
-        _restore_cluster(cluster, target, keep_sequences, accept_loss=accept_loss, dry_run=dry_run, yes=yes)
-        return
-    tables = TableRequest(
-        tables=table or [],
-        schemas=schema or [],
+    request = TableRequest(
+        tables=names or [],
+        schemas=schemas or [],
         database=database,
         role=username,
         target=target,
         accept_loss=accept_loss,
-        applies=False,
+        applies=not sql_only,
         dry_run=dry_run,
-        is_former_spelling=True,
     )
-    parts.table(ctx, tables, yes=yes, as_json=False)
+    carry_out(ctx, request, yes=yes, as_json=as_json)
+
+
+@app.command()
+@_RESTORES
+def file(
+    ctx: typer.Context,
+    path: Annotated[str, typer.Argument(metavar="PATH", help="On this machine; in a volume: VOLUME/PATH.")],
+    before: BeforeOption = None,
+    to_time: TimeOption = None,
+    to_name: NameOption = None,
+    to_lsn: LsnOption = None,
+    latest: LatestOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Bring a file, folder or volume of the application back.
+
+    The default target is --latest. A file that exists is never replaced: its earlier state appears beside it.
+
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete.
+
+    \b
+    Examples:
+      haop restore file ./uploads/logo.png --to-time "yesterday 14:00"
+      haop restore file media
+    """
+    from haop.restore.request import FileRequest
+
+    target = parse_target(to_time, to_name, to_lsn, before, latest=latest or not has_target(ctx.params))
+    carry_out(ctx, FileRequest(path=path, target=target, dry_run=dry_run), yes=yes, as_json=as_json)
+
+
+@app.command()
+@_RESTORES
+def cluster(
+    ctx: typer.Context,
+    before: BeforeOption = None,
+    to_time: TimeOption = None,
+    to_name: NameOption = None,
+    to_lsn: LsnOption = None,
+    latest: LatestOption = False,
+    keep_sequences: Annotated[
+        bool | None,
+        typer.Option(
+            "--keep-sequences/--no-keep-sequences", help="Issue no id twice; default: yes.", show_default=False
+        ),
+    ] = None,
+    line: LineOption = None,
+    store_as_of: StoreTimeOption = None,
+    accept_loss: AcceptLossOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Take all databases back to a target, or restore nodes that lost their data.
+
+    Later writes are gone; the old data are kept until you delete them. Only if no node has data, the default target is
+    --latest.
+
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
+
+    \b
+    Examples:
+      haop restore cluster --to-time "2026-01-31 12:00" --dry-run
+      haop restore cluster --before 0/7A3F120
+    """
+    from haop.restore.request import ClusterRequest
+
+    request = ClusterRequest(
+        source=parse_source(ctx.params),
+        has_target=has_target(ctx.params),
+        keeps_sequences=keep_sequences,
+        dry_run=dry_run,
+    )
+    carry_out(ctx, request, yes=yes, as_json=as_json)
+
+
+@app.command()
+@_RESTORES
+def machine(
+    ctx: typer.Context,
+    store: Annotated[
+        str | None, typer.Argument(metavar="[FILE|URL]", help="The recovery file, or the offsite store.")
+    ] = None,
+    production: Annotated[bool, typer.Option("--production", help="It replaces production; else a rehearsal.")] = False,
+    skip_ids: Annotated[
+        bool | None,
+        typer.Option("--skip-ids/--no-skip-ids", help="Issue no lost id again; default: yes.", show_default=False),
+    ] = None,
+    before: BeforeOption = None,
+    to_time: TimeOption = None,
+    to_name: NameOption = None,
+    to_lsn: LsnOption = None,
+    latest: LatestOption = False,
+    backup: Annotated[str | None, typer.Option(metavar="DIR", help="Folder for backups on this machine.")] = None,
+    no_files: Annotated[bool, typer.Option("--no-files", help="Only the database.")] = False,
+    line: LineOption = None,
+    store_as_of: StoreTimeOption = None,
+    image: Annotated[str | None, typer.Option(metavar="NAME", help="Another image for the database.")] = None,
+    postgres: Annotated[int | None, typer.Option(metavar="MAJOR", help="The version, if haop asks for it.")] = None,
+    accept_loss: AcceptLossOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Bring database, files and images of a lost machine into this folder.
+
+    Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
+
+    \b
+    Examples:
+      haop restore machine shop-recovery.env
+      haop restore machine --production    ends a rehearsal
+    """
+    from haop.restore.request import MachineRequest, ProductionRequest
+
+    request: MachineRequest | ProductionRequest
+    if store is not None:
+        request = MachineRequest(
+            store=store,
+            source=parse_source(ctx.params),
+            is_production=production,
+            with_files=not no_files,
+            skips_ids=skip_ids,
+            backup=backup,
+            postgres=postgres,
+            image=image,
+            dry_run=dry_run,
+        )
+    elif given_options(ctx.params) - {"dry_run", "yes", "as_json"} == {"production"}:
+        request = ProductionRequest(dry_run=dry_run)
+    else:
+        hint = Hint(
+            "name its recovery file or its URL: haop restore machine shop-recovery.env; to end a rehearsal, give only "
+            "--production",
+            "restore",
+        )
+        raise Refused("restore from which offsite store?", hint=hint)
+    carry_out(ctx, request, yes=yes, as_json=as_json)
 
 
 @Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
@@ -274,69 +439,17 @@ def copy(
       haop copy ../rehearsal --offsite --to-time "2026-01-31 12:00"
       haop copy ../postgres15 --line 7461234567890123456 --postgres 15
     """
-    from haop.addons.unreplicated import unlogged
-    from haop.backup import vacuum
-    from haop.cli.output import restore as results
-    from haop.restore import copy as staging_cluster
+    from haop.cli.commands import restore_cluster
     from haop.restore.request import CopyRequest
 
-    request = restore_options.parse_source(
-        to_time, to_name, to_lsn, before, line, accept_loss=accept_loss, store_time=store_as_of
-    )
-    bindir = str(pg_bindir.resolve()) if pg_bindir else None
-    wanted = CopyRequest(
-        source=request,
+    request = CopyRequest(
+        source=parse_source(ctx.params),
         folder=folder(ctx) / directory,
         offsite=offsite,
         name=name,
         first_port=first_port,
         postgres=postgres,
-        bindir=bindir,
+        bindir=str(pg_bindir.resolve()) if pg_bindir else None,
         image=image,
     )
-    source = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
-    cluster, recovery = staging_cluster.create(source, wanted, Terminal(yes))
-    assessment = staging_cluster.start(source, cluster, Terminal())
-    vacuum.rebuild_visibility_maps(cluster, Terminal())
-    _warn([finding.message for finding in unlogged.warnings(cluster, "in the copy")])
-    if servers := staging_cluster.foreign_servers(cluster):
-        Terminal().warn(
-            f"the copy's foreign tables read and write the same remote data as production's: {', '.join(servers)}",
-            "before you use the copy, give these servers another address there, with ALTER SERVER",
-        )
-    show(results.recovered(recovery, err=as_json))
-    show(results.staging_cluster_started(cluster, assessment), as_json)
-
-
-def _listing_command(tables: Sequence[str], database: str | None) -> str:
-    words = ["haop", "backup", "changes"]
-    for name in tables:
-        words += ["--table", name]
-    if database:
-        words += ["--database", database]
-    return shlex.join(words)
-
-
-def _restore_cluster(
-    cluster: "Cluster", target: "Target", keep_sequences: bool | None, *, accept_loss: bool, dry_run: bool, yes: bool
-) -> None:
-    from haop.addons.unreplicated import unlogged
-    from haop.cli.output import restore as results
-    from haop.restore import cluster as restore
-
-    plan = restore.plan(cluster, target, Terminal(), accept_loss=accept_loss)
-    shown = _warn(plan.recovery.remarks)
-    _warn([finding.message for finding in unlogged.warnings(cluster, "after a restore")])
-    plan = restore.with_sequences(cluster, plan, Terminal(yes or dry_run), keep=keep_sequences)
-    if dry_run:
-        show(f"plan: {plan}")
-        return
-    assessment, old_data = restore.restore_cluster(cluster, plan, Terminal(yes))
-    show(results.recovered(plan.recovery, shown=shown))
-    show(results.replaced(cluster, assessment, old_data))
-
-
-def _warn(remarks: Sequence[str]) -> Sequence[str]:
-    for remark in remarks:
-        Terminal().warn(remark)
-    return remarks
+    restore_cluster.copy(ctx, request, yes=yes, as_json=as_json)

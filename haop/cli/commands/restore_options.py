@@ -1,6 +1,7 @@
-"""The recovery target options of `restore`, `up --from-backup` and `copy`."""
+"""The options that the restores share, and their values."""
 
-from typing import TYPE_CHECKING, Annotated
+import shlex
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -8,22 +9,24 @@ from haop.cli import values
 from haop.errors import Refused
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
     from datetime import datetime
 
     from haop.backup.choice import Target
     from haop.backup.commit import CommitRange
     from haop.restore.request import Source
 
-_TIME_HELP = 'As "2026-01-31 12:00", "yesterday 14:00" or "10 minutes ago"; default zone: this machine\'s.'
-_NAME_HELP = "Name of a restore point (the newest with that name) or of a backup."
-_BEFORE_HELP = "Everything before this commit of haop backup changes, as 0/7A3F120 or 0/7A3F120@2."
-_ACCEPT_LOSS_HELP = "If WAL is damaged or missing, restore what comes before it."
-_LINE_HELP = "If several clusters have written to the backups: which lineage to restore."
-_STORE_TIME_HELP = "Read the offsite store as it was at this time, before objects were overwritten. Needs versions."
-_NOT_WHOLE = {"undo", "table", "schema", "database", "username", "path", "source", "production"}
-_OF_UNDO = {"undo", "with_other_commits", "table", "database", "dry_run", "yes"}
-_OF_FROM = ("backup", "no_files", "line", "store_as_of", "image", "postgres")
+TARGETS = ("to_time", "to_name", "to_lsn", "before")  # the names of their parameters
+
+_TIME_HELP = 'As "2026-01-31 12:00" or "10 minutes ago".'
+_NAME_HELP = "A restore point, or a backup."
+_BEFORE_HELP = "Before this commit of haop backup changes."
+_ACCEPT_LOSS_HELP = "Stop before damaged or missing WAL."
+_LINE_HELP = "The lineage, if the backups have several."
+_STORE_TIME_HELP = "Read a versioned store as it was then."
+_WITH_NEGATION = {"keep_sequences", "skip_ids"}  # False is a choice
+HiddenText = Annotated[str | None, typer.Option(hidden=True)]
+LatestOption = Annotated[bool, typer.Option("--latest", help="The last state that is backed up.")]
 TimeOption = Annotated[str | None, typer.Option("--to-time", metavar="TIME", help=_TIME_HELP)]
 NameOption = Annotated[str | None, typer.Option("--to-name", metavar="NAME", help=_NAME_HELP)]
 LsnOption = Annotated[str | None, typer.Option("--to-lsn", metavar="LSN", help="Position in the WAL, as 0/3000148.")]
@@ -33,18 +36,25 @@ LineOption = Annotated[str | None, typer.Option("--line", metavar="LINE", help=_
 StoreTimeOption = Annotated[str | None, typer.Option("--store-as-of", metavar="TIME", help=_STORE_TIME_HELP)]
 
 
-def require_fitting(parameters: "Mapping[str, object]") -> None:
-    """Refuse options of `haop restore`, by the names of their parameters, that belong to another kind of restore."""
-    given = [name for name, value in parameters.items() if value is not False and value not in (None, (), [])]
-    if parameters["keep_sequences"] is not None and {*given} & _NOT_WHOLE:
-        hint = "leave it out: only a restore of the whole cluster, while it runs, can read its sequences"
-        raise Refused("--keep-sequences is no option of this restore", hint=hint)
-    if "undo" in given and {*given} - _OF_UNDO:
-        hint = "beside it, give only --table, --database, --with-other-commits or --dry-run"
-        raise Refused("--undo needs no target, and takes no option of another restore", hint=hint)
-    for main, option, names in (("undo", "--undo", ("with_other_commits",)), ("source", "--from", _OF_FROM)):
-        if main not in given and (stray := [name.replace("_", "-") for name in names if name in given]):
-            raise Refused(f"--{stray[0]} is an option of {option}", hint=f"leave it out, or add {option}")
+def given_options(parameters: "Mapping[str, Any]") -> set[str]:
+    """Return the names of the parameters that the command line has set."""
+    present = {name: value for name, value in parameters.items() if value not in (None, (), [])}
+    return {name for name, value in present.items() if value is not False or name in _WITH_NEGATION}
+
+
+def has_target(parameters: "Mapping[str, Any]") -> bool:
+    """Return whether a command's parameters name a target."""
+    return bool(given_options(parameters) & {*TARGETS, "latest"})
+
+
+def listing_command(tables: "Sequence[str]", database: str | None) -> str:
+    """Return the command that lists the changes of these tables."""
+    words = ["haop", "backup", "changes"]
+    for name in tables:
+        words += ["--table", name]
+    if database:
+        words += ["--database", database]
+    return shlex.join(words)
 
 
 def parse_target(
@@ -86,13 +96,13 @@ def parse_target(
 
 
 def parse_commits(text: str) -> "CommitRange":
-    """Return the commits that --undo names. Raises `Refused` if the text cannot be read."""
+    """Return the commits of an undo. Raises `Refused` if the text cannot be read."""
     from haop.backup.commit import CommitRange
 
     try:
         return CommitRange.parse(text)
     except ValueError as error:
-        hint = "--undo takes commits of haop backup changes, as 0/7A3F120 or 0/7A3F120..0/7B90D48"
+        hint = "an undo takes commits of haop backup changes, as 0/7A3F120 or 0/7A3F120..0/7B90D48"
         raise Refused(f"cannot read {text!r}", hint=hint) from error
 
 
@@ -101,19 +111,14 @@ def parse_store_time(text: str | None) -> "datetime | None":
     return None if text is None else values.moment("--store-as-of", text)
 
 
-def parse_source(
-    time: str | None,
-    name: str | None,
-    lsn: str | None,
-    before: str | None,
-    lineage: str | None,
-    *,
-    accept_loss: bool,
-    store_time: str | None,
-    latest: bool = False,
-) -> "Source":
-    """Return what these options ask to restore into a cluster without data; without a target, the latest state."""
+def parse_source(parameters: "Mapping[str, Any]") -> "Source":
+    """Return the state that a command's parameters name for a whole cluster; without a target, the latest."""
     from haop.restore.request import Source
 
-    target = parse_target(time, name, lsn, before, latest=latest or {time, name, lsn, before} == {None})
-    return Source(target=target, accept_loss=accept_loss, lineage=lineage, store_time=parse_store_time(store_time))
+    time, name, lsn, before = (parameters[each] for each in TARGETS)
+    return Source(
+        target=parse_target(time, name, lsn, before, latest=parameters.get("latest") or not has_target(parameters)),
+        accept_loss=parameters["accept_loss"],
+        lineage=parameters["line"],
+        store_time=parse_store_time(parameters["store_as_of"]),
+    )

@@ -8,10 +8,7 @@ from haop.backup.identifiers import quoted
 from haop.backup.recovery import Recovery
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.changes import table_options
-from haop.cli.output.cluster import started
 from haop.cli.output.console import warn
-from haop.core.cluster import Cluster
-from haop.core.operations.status import Assessment
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
 from haop.restore.tables.command import folder_option, psql_command
@@ -33,17 +30,6 @@ def recovered(recovery: Recovery, *, shown: Sequence[str] = (), err: bool = Fals
     warnings = [partial(warn, remark, None) for remark in recovery.remarks if remark not in shown]
     choice = recovery.choice
     return Result([*warnings, styled(f"restored {choice.summary}, from backup {choice.backup.id}", err=err)])
-
-
-def replaced(cluster: Cluster, assessment: Assessment, old_data: str | None) -> Result:
-    """Return the output after a restore of the whole cluster: where the old data are, and the status."""
-    return started(cluster, assessment, *filter(None, [old_data]))
-
-
-def staging_cluster_started(cluster: Cluster, assessment: Assessment) -> Result:
-    """Return the output of `haop copy`: where the staging cluster is, and its status."""
-    where = f"the copy is in {cluster.project.root}; to delete its data, there: haop down --volumes"
-    return started(cluster, assessment, where)
 
 
 def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery) -> str:

@@ -7,13 +7,16 @@ from datetime import datetime
 from typing import Any
 
 import docker
-from docker.errors import NotFound
+from docker.errors import APIError, NotFound
 
 from haop.clients.docker import listing
 from haop.clients.docker.engine import connect, translate_errors
+from haop.errors import DeadlineExceeded
+from haop.system.waiting import wait_until
 
 _LABEL = "com.docker.compose"
 _GRACE_SECONDS = 10  # Docker's default
+_HEALTH_CHECK_SECONDS = 30  # Docker's default
 _RUNNING = ("running", "paused", "restarting")
 
 
@@ -54,6 +57,24 @@ class OtherProject:
     def start(self, container: Container) -> None:
         with translate_errors(f"start {container.service}"):
             self._client.start(container.id)
+
+    def passes_health_check(self, container: Container) -> bool:
+        """Run a container's health check now, with its time limit, and return whether it has passed."""
+        with translate_errors(f"run the health check of {container.service}"):
+            try:
+                check = self._client.inspect_container(container.id)["Config"]["Healthcheck"]
+                kind, *words = check["Test"]
+                started = self._client.exec_create(container.id, words if kind == "CMD" else ["sh", "-c", *words])["Id"]
+                self._client.exec_start(started, detach=True)
+                seconds = check.get("Timeout", 0) / 1e9 or _HEALTH_CHECK_SECONDS
+                wait_until(
+                    lambda: self._client.exec_inspect(started)["ExitCode"] is not None,
+                    deadline=seconds,
+                    waiting_for="the health check",
+                )
+                return bool(self._client.exec_inspect(started)["ExitCode"] == 0)
+            except (APIError, DeadlineExceeded):  # the container has ended meanwhile, or the check hangs
+                return False
 
     def set_restart(self, container: Container, policy: str) -> None:
         name, _, retries = policy.partition(":")

@@ -1,5 +1,6 @@
 """Fits the stored project of a protected or an adopted service to the application's folder on the new machine."""
 
+import os
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
@@ -45,7 +46,7 @@ class Application:
                 f"as you always do, with --volume {self.found.volume}:{self.lost.mount}"
             )
         if self.found.stand_in:
-            name = Path(project.files[0]).name
+            name = os.path.relpath(project.files[0], project.folder)
             return f"{name} has only the database: replace it with your application's files, then: {self.found.command}"
         return f"start the application: {start_command.of_project(project)}"
 

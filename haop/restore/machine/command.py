@@ -1,4 +1,4 @@
-"""The steps of `haop restore --from` and `haop restore --production`."""
+"""The steps of `haop restore machine`."""
 
 import os
 import shlex
@@ -10,33 +10,30 @@ from pathlib import Path
 from haop.application import compose_project
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
-from haop.backup.config import Offsite
 from haop.backup.records import STORED_FILE
 from haop.backup.recovery import Recovery
-from haop.backup.service import OffsiteStore, started
 from haop.backup.store import recovery_file
 from haop.core.cluster import Cluster, command_lock
 from haop.core.operations import init, up
 from haop.core.operations.apply import save_edits
 from haop.core.operations.status import Assessment
-from haop.core.project import CONFIG, ENV, Edit, applied, identity, load_folder, migration, toml_text
-from haop.core.project.audit import record
+from haop.core.project import CONFIG, ENV, applied, identity, load_folder, migration
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
+from haop.restore import install, nodes
 from haop.restore.machine import new_cluster, plan
-from haop.restore.machine.plan import Options, Plan
+from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
-from haop.restore.nodes import up_from_backup
-from haop.restore.request import Source
+from haop.restore.preflight import Preflight
+from haop.restore.request import MachineRequest, NodesRequest
 from haop.steps.protect import swap
 from haop.steps.protect.records import ORIGIN
 from haop.steps.protect.runtime import ContainerRuntime
 from haop.system import state_file
 from haop.system.dialogue import Operator, on_interrupt
 from haop.system.programs import defer_signals
-from haop.system.tolerance import tolerated
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +42,7 @@ class Restored:
 
     cluster: Cluster
     assessment: Assessment
+    summary: str  # of the restored data
     next_step: str
     begun: StoreRestore
 
@@ -70,7 +68,7 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
     """Write the planned files. `.env` comes last: without it, a repeated command plans anew."""
     root, stored, application = planned.root, planned.stored, planned.application
     files = {name: text.encode() for name, text in planned.files.items()}
-    env, config = files.pop(ENV), _rehearsal(not is_production).change(files.pop(CONFIG).decode())
+    env, config = files.pop(ENV), plan.rehearsal_edit(is_rehearsal=not is_production).change(files.pop(CONFIG).decode())
     begun = StoreRestore(
         url=stored.access.url,
         digest=applied.digest(stored.files),
@@ -91,6 +89,7 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
         applied.restore_missing_files(root, files)
         if application:
             for path, text in application.found.stand_in.items():
+                state_file.make_folder(Path(path).parent, mode=0o755)
                 state_file.replace(Path(path), text.encode(), mode=0o600)
             application.write_record()
         state_file.replace(root / CONFIG, config.encode(), mode=0o644)
@@ -100,11 +99,11 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
 def run(
     root: Path,
     stored: StoredProject,
-    source: Source,
-    options: Options,
+    request: MachineRequest,
+    checks: Preflight,
     operator: Operator,
     *,
-    report: Callable[[Recovery], None],
+    hooks: nodes.Hooks,
     start_application: Callable[[StoreRestore, Cluster], None] | None = None,
 ) -> Restored:
     """Restore the data of the written project in `root`, and start it. After a failure it can be called again.
@@ -120,71 +119,42 @@ def run(
         on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"),
     ):
         migration.migrate_if_needed(cluster.project)
-        cluster = _with_options(cluster, stored, options)
+        cluster = _with_options(cluster, stored, request)
         recovery_file.update(cluster.project)  # else `haop up` would ask to keep the file just used
         if isinstance(cluster.runtime, ContainerRuntime):
             swap.resume(cluster.runtime)  # before its first rename, that cancels the earlier restore
         if replacement.pending(cluster.project):
             operator.caution("an earlier call has restored the data, to its own target; they are started")
-            assessment = up.up(cluster, operator, lambda _plan: True)
+            checks.resumed()
+            assessment, summary = up.up(cluster, operator, lambda _plan: True), "the data of the earlier call"
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             _create_protected_container(cluster, operator)
-            lineage = stored.lineage.name if stored.is_chosen else source.lineage
-            source = replace(source, lineage=lineage)
+            source = replace(request.source, lineage=stored.lineage.name) if stored.is_chosen else request.source
             is_same = begun.digest == applied.digest(stored.files)
             fit = new_cluster.fitted_to_data if begun.is_new_cluster else _unchanged if is_same else None
             start = partial(start_application, begun) if start_application else None
-            cluster, assessment = up_from_backup(
-                cluster, source, operator, report, prune=False, is_for_store=True, fit=fit, start_application=start
+            hooks = replace(hooks, is_for_store=True, fit=fit, start_application=start)
+            done = nodes.restore(
+                cluster, NodesRequest(source=source, skips_ids=request.skips_ids), checks, operator, hooks
             )
-    if begun.is_new_cluster:
-        return Restored(cluster, assessment, _about_new_cluster(cluster), begun)
-    return Restored(cluster, assessment, begun.next_step, begun)
-
-
-def confirm_production(cluster: Cluster, operator: Operator) -> tuple[Cluster, Assessment]:
-    """End the rehearsal: start the heartbeat, and let the offsite service prune. Safe to repeat."""
-    if cluster.project.spec.rehearsal and (later := _later_writes(cluster, operator)):
-        operator.warn(
-            f"this database lacks what another machine has written since the restore: {'; '.join(later)}",
-            f"to get those writes, {plan.END_REHEARSAL}; then: haop restore --from URL",
-        )
-        operator.confirm("Make it production without those writes?")
-    was_rehearsal, cluster = cluster.project.spec.rehearsal, cluster.edited(_rehearsal(False))  # noqa: FBT003 - the key's value
-    assessment = up.up(cluster, operator, operator.consent)
-    if was_rehearsal:
-        record(cluster.project, "restore --production", "this project replaces production")
-    return cluster, assessment
-
-
-def _later_writes(cluster: Cluster, operator: Operator) -> list[str]:
-    """Describe the store's lines, other than rehearsals, that were written after this project's first event."""
-    since = next((event.at for event in cluster.project.events()), None)
-    if since and Offsite.name in cluster.project.spec.sidecars:
-        with tolerated("haop cannot tell whether production has gone on since the restore"):
-            with operator.step("list the offsite store"), started(cluster, Offsite.name):
-                others = [each for each in OffsiteStore.of(cluster).lineages() if not each.rehearsal]
-            return [f"lineage {each}" for each in others if each.last_write and each.last_write > since]
-    return []
-
-
-def _rehearsal(value: bool) -> Edit:  # noqa: FBT001 - the key's value
-    return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=value or None))
+            cluster, assessment, summary = done.cluster, done.assessment, install.summary(done.recovery)
+    next_step = _about_new_cluster(cluster) if begun.is_new_cluster else begun.next_step
+    return Restored(cluster, assessment, summary, next_step, begun)
 
 
 def _unchanged(cluster: Cluster, _recovery: Recovery) -> Cluster:
     return cluster
 
 
-def _with_options(cluster: Cluster, stored: StoredProject, options: Options) -> Cluster:
+def _with_options(cluster: Cluster, stored: StoredProject, request: MachineRequest) -> Cluster:
     """Return the cluster with the options of this call, which may differ from those of the first."""
     project = cluster.project
-    edits = [*stored.access.edits, *plan.image_edits(project.spec, options.image)]
-    if options.is_production:
-        edits.append(_rehearsal(False))  # noqa: FBT003 - the key's value
-    if options.backup:
-        folder = repository_folder.check_new(project.root, options.backup, project.root, may_have_backups=True)
+    edits = [*stored.access.edits, *plan.image_edits(project.spec, request.image)]
+    if request.is_production:
+        edits.append(plan.rehearsal_edit(is_rehearsal=False))
+    if request.backup:
+        folder = repository_folder.check_new(project.root, request.backup, project.root, may_have_backups=True)
         init.create_backup_folder(init.Protection(str(folder)))
         edits.append(plan.repository_edit(folder, project.root))
     return save_edits(cluster.edited(*edits))

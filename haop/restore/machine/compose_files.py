@@ -130,7 +130,9 @@ def _configuration(project: ComposeProject, service: str) -> Mapping[str, Any]:
 def _with_stand_in(lost: LostService, project: ComposeProject) -> FoundService:
     """Describe a Compose file with the former names of project and volume, which the user's files may spell out."""
     folder, name = Path(project.folder), lost.project.name
-    file = folder / Path(next(iter(project.files), "compose.yaml")).name
+    file = Path(next(iter(project.files), folder / "compose.yaml"))
+    if not file.is_relative_to(folder):
+        file = folder / file.name
     own = replace(project, name=name, files=project.files or [str(file)])
     command = lost.command or start_command.of_project(own)
     volume, lines = moved_volume(lost.volume, lost.project, own), [f"name: {dumps(name)}"]
@@ -142,7 +144,10 @@ def _with_stand_in(lost: LostService, project: ComposeProject) -> FoundService:
         lines += ["volumes:", f"  {dumps(key)}: {dumps({'name': volume})}"]
     files = {str(file): _HEADING.format(command=command) + yaml_compose.escape_dollars("\n".join([*lines, ""]))}
     is_read = (
-        project.files and file.name in compose_project.DEFAULT_NAMES and not compose_project.override_files(folder)
+        project.files
+        and file.parent == folder
+        and file.name in compose_project.DEFAULT_NAMES
+        and not compose_project.override_files(folder)
     )
     if is_read and not compose_project.has_default_name(own):  # else a plain start would make an empty database
         files[str(file.with_suffix(f".override{file.suffix}"))] = _NAME_FILE.format(name=dumps(name))

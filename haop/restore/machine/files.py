@@ -30,6 +30,7 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.hint import Hint
 from haop.model.text import one_line, size
 from haop.restore.machine.stored import StoredProject
+from haop.restore.preflight import Preflight
 from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.dialogue import Operator
@@ -116,20 +117,23 @@ class FileRestore:
             hint = f"to go on, repeat the command; {_WAYS_OUT}"
             raise HaopError(f"the files were not restored: {error.message}", hint=hint) from error
 
-    def fit_to_database(self, recovery: Recovery, operator: Operator) -> None:
-        """Add the next snapshot's uploads for a target whose time only the recovery has shown, and warn of a gap."""
+    def fit_to_database(self, recovery: Recovery, checks: Preflight, operator: Operator) -> None:
+        """Add the next snapshot's uploads for a target whose time only the recovery has shown, and report a gap."""
         stored, chosen = self.stored, self.stored.chosen
         commit = (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
         position = choice.wal_position(chosen.snapshot)
         is_ahead = position and position[1] > recovery.choice.end
         if is_ahead and chosen.snapshot.began > commit + _USUAL_DELAY_SECONDS and recovery.choice.open_ended:
-            operator.caution(f"the files are newer than the database, whose last commit is of {choice.moment(commit)}")
+            checks.note(f"the files are newer than the database, whose last commit is of {choice.moment(commit)}")
         if chosen.following and chosen.until is None:
+            hint = Hint(f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"', "restore")
             if chosen.following.ended < commit:
-                hint = Hint(f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"', "restore")
-                operator.warn(f"the uploads after {choice.moment(chosen.following.began)} are not restored", hint)
+                checks.missing(f"the uploads after {choice.moment(chosen.following.began)} are not restored", hint)
             chosen = replace(chosen, until=commit)
-            restore.run(stored.repository, chosen, stored.manifest, self.places, operator, only_additions=True)
+            try:
+                restore.run(stored.repository, chosen, stored.manifest, self.places, operator, only_additions=True)
+            except (HaopError, OSError) as error:
+                checks.missing(f"the uploads between the snapshot and the target were not restored: {error}", hint)
 
 
 def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFiles | None:

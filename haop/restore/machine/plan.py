@@ -27,19 +27,9 @@ from haop.restore.machine import application, machine, new_cluster
 from haop.restore.machine.application import Application
 from haop.restore.machine.records import STORE_RESTORE
 from haop.restore.machine.stored import StoredProject
+from haop.restore.request import MachineRequest
 
 END_REHEARSAL = "take the rehearsal's application down, run haop down --volumes, and delete what it has restored"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Options:
-    """The operator's choices for the new machine; None: haop chooses."""
-
-    backup: str | None = None
-    postgres: int | None = None
-    image: str | None = None
-    is_production: bool = False
-    with_files: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +49,11 @@ class Plan:
     def spec(self) -> ClusterSpec:
         return parse_spec(self.files[CONFIG])
 
+    @property
+    def stand_in(self) -> list[Path]:
+        """The files that haop writes in place of the application's Compose files."""
+        return [*map(Path, self.application.found.stand_in)] if self.application else []
+
     def lines(self) -> Iterator[str]:
         """Yield what the restore will do."""
         spec = self.spec
@@ -71,7 +66,7 @@ class Plan:
             yield f"the store's {CONFIG} replaces the folder's, which is kept in {DOT_HAOP}"
         if self.application:
             found, service = self.application.found, self.application.lost.name
-            file = Path(found.project.files[0]).name
+            file = os.path.relpath(found.project.files[0], found.project.folder)
             if found.stand_in:
                 yield f"this folder has no Compose file, so haop writes a {file} with only the database"
             if not spec.container:
@@ -112,7 +107,7 @@ def make(
     stored: StoredProject,
     start: Path,
     root: Path,
-    options: Options,
+    request: MachineRequest,
     *,
     awaits_files: bool = False,
     has_files: bool = False,
@@ -126,23 +121,23 @@ def make(
         Refused: this machine has the project or its data already, or lacks something that the project needs.
     """
     _require_free(root, is_stored=bool(stored.files))
-    if options.postgres and stored.lineage.repository.postgres not in {None, options.postgres}:
+    if request.postgres and stored.lineage.repository.postgres not in {None, request.postgres}:
         problem = f"--postgres: these are backups of PostgreSQL {stored.lineage.repository.postgres}"
         raise Refused(problem, hint="leave that option out")
     files = {name: stored.text(name) for name in stored.files if name != ADOPTION.in_project}
-    files = files or new_cluster.project_files(stored, root, options.postgres)
+    files = files or new_cluster.project_files(stored, root, request.postgres)
     spec = parse_spec(files[CONFIG])
     if spec.deployment.in_containers:
         _require_unused_name(spec.name)
-    repository, changes = _repository(options.backup, spec, start, root)
-    for edit in (*stored.access.edits, *image_edits(spec, options.image)):
+    repository, changes = _repository(request.backup, spec, start, root)
+    for edit in (*stored.access.edits, *image_edits(spec, request.image)):
         files[edit.file] = edit.change(files[edit.file])
     if ID_KEY in env_file.values(files[ENV]):  # it names the state on one machine, and the old one may return
         files[ENV] = env_file.with_values(files[ENV], {ID_KEY: secrets.token_hex(8)})
-    if archive_with_files(spec.sidecars) and not options.with_files:
+    if archive_with_files(spec.sidecars) and not request.with_files:
         files[CONFIG] = toml_text.with_table(files[CONFIG], Archive.name, {"files": False})
         changes.append("backup.files becomes false; once the application's files are here, turn it on again")
-    found = None if awaits_files else application.plan(stored, files[CONFIG], root, options.image)
+    found = None if awaits_files else application.plan(stored, files[CONFIG], root, request.image)
     config = repository_edit(repository, root).change(found.config if found else files[CONFIG])
     files[CONFIG], adapted = machine.adapted(config, root)
     init.check_config(files[CONFIG])
@@ -161,6 +156,11 @@ def image_edits(spec: ClusterSpec, image: str | None) -> list[Edit]:
         raise Refused("--image: this cluster runs as processes", hint="leave that option out")
     edit = Edit(CONFIG, partial(toml_text.with_key, table="compose", key="image", value=image))
     return [edit] if image and not spec.container else []
+
+
+def rehearsal_edit(*, is_rehearsal: bool) -> Edit:
+    """Return the edit that says whether the project is a rehearsal, or production."""
+    return Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="rehearsal", value=is_rehearsal or None))
 
 
 def repository_edit(repository: Path, root: Path) -> Edit:

@@ -10,10 +10,11 @@ class StoreRestore:
     """A restore whose files or project are written, and whose database does not run yet."""
 
     url: str
-    digest: str  # of the stored files from which the project was written; until then, the target
+    digest: str  # of the stored files from which the project was written; empty until then
     is_new_cluster: bool  # the store had no configuration
     next_step: str = ""  # for the operator, once the database runs
     snapshot: str = ""  # from which the application's files were restored
+    target: str = ""  # to which the files were restored, until the project is written
     doubts: tuple[str, ...] = ()  # why the application must not start by itself
 
 

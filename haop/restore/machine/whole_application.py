@@ -10,33 +10,39 @@ from haop.application import override_file, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.backup.files.choice import moment
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application, deployed_override
 from haop.core.cluster import Cluster
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
-from haop.errors import Degraded, HaopError
-from haop.model.text import abridged_list, one_line
+from haop.errors import HaopError
+from haop.model.text import abridged_list
 from haop.restore.machine import compose_files, plan, version
 from haop.restore.machine.files import FileRestore
-from haop.restore.machine.plan import Options, Plan
+from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
 from haop.restore.nodes import WRITABLE
+from haop.restore.preflight import Preflight
+from haop.restore.request import MachineRequest
 from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
 
 _TO_GET = "to get the backup's beside them: haop restore --path PATH, with your target"
 
 
-def prepare(files: FileRestore, planned: Plan, start: Path, options: Options, operator: Operator) -> Plan:
+def prepare(
+    files: FileRestore, planned: Plan, start: Path, request: MachineRequest, *, checks: Preflight, operator: Operator
+) -> Plan:
     """Restore the files and the images, and return the project's plan, fitted to the restored Compose files."""
     stored = files.stored
     with on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"):
         others = _restore_files(files, planned, operator)
         try:
-            fitted = plan.make(_as_deployed(planned, stored.manifest), start, planned.root, options, has_files=True)
+            fitted = plan.make(_as_deployed(planned, stored.manifest), start, planned.root, request, has_files=True)
             files.require_no_database(fitted.spec)
+            checks.check_files(stored.chosen, stored.manifest, writes=fitted.stand_in)
         except HaopError as error:  # no refusal, because files have been written
             message = f"the files are restored, but not the database: {error.message}"
             raise HaopError(message, hint=error.hint) from error
@@ -54,13 +60,18 @@ def prepare(files: FileRestore, planned: Plan, start: Path, options: Options, op
 class ApplicationStart:
     """Starts the restored application, if `starts` says so and it fits the restored database and files."""
 
-    def __init__(self, files: FileRestore, operator: Operator, *, starts: bool) -> None:
-        self._files, self._operator, self._starts = files, operator, starts
+    def __init__(self, files: FileRestore, checks: Preflight, operator: Operator, *, starts: bool) -> None:
+        self._files, self._checks, self._operator, self._starts = files, checks, operator, starts
         self._is_started = False  # a second start would repeat its jobs, such as a migration
+
+    @property
+    def summary(self) -> str:
+        """The restored files, for the outcome."""
+        return f"the application's files of {moment(self._files.stored.chosen.snapshot.began)}"
 
     def early(self, begun: StoreRestore, cluster: Cluster) -> None:
         """Start the application before the standbys are cloned, or tell the operator that it may start."""
-        if _doubts(self._files, begun) or not (application := Application.of(cluster.project)):
+        if not self._fits(begun) or not (application := Application.of(cluster.project)):
             return
         if self._starts:
             with suppress(HaopError):  # `finish` tries it again, and reports the error
@@ -68,33 +79,37 @@ class ApplicationStart:
         else:
             self._operator.remark(WRITABLE)
 
+    def _fits(self, begun: StoreRestore) -> bool:
+        return self._checks.is_safe_to_start and not _doubts(self._files, begun)
+
     def _start(self, application: Application) -> None:
         if not self._is_started:
             version.start(application.project, self._files.stored.manifest, self._operator)
             self._is_started = True
 
-    def finish(self, cluster: Cluster, begun: StoreRestore) -> str:
-        """Start the application if that is still due, observe it, and return the last line for the operator.
+    def finish(self, cluster: Cluster, begun: StoreRestore) -> str | None:
+        """Start the application if that is still due, observe it, and return the operator's next step, if any.
+
+        An application that would not be that of the target is not started, and is missing in the outcome.
 
         Raises:
-            Degraded: the application would not be that of the target, so it is not started.
             HaopError: it does not run.
         """
-        files, operator = self._files, self._operator
-        doubts, done = _doubts(files, begun), "the database and the files are back"
+        files, checks, operator = self._files, self._checks, self._operator
+        done = "the database and the files are back"
         for remark in files.stored.chosen.remarks():
-            operator.caution(remark)
-        for doubt in doubts:
-            operator.warn(one_line(doubt))
+            checks.note(remark)
+        for doubt in _doubts(files, begun):
+            checks.missing(doubt)
         if not (application := Application.of(cluster.project)):
-            operator.remark(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
-            hint = f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
-            raise Degraded(f"{done}, but the store does not say how the application connects", hint=hint)
+            checks.note(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
+            checks.missing(f"{done}, but the store does not say how the application connects")
+            return f"point it at this cluster, and start it; the address: haop -C {cluster.project.root.name} dsn"
         override = application.override
         command = start_command.command(override) if override else start_command.of_project(application.project)
-        if doubts:
-            message = f"{done}, but the application may not fit them, and was not started"
-            raise Degraded(message, hint=f"see to the warnings above; then: {command}")
+        if not (self._is_started or self._fits(begun)):
+            checks.missing(f"{done}, but the application may not fit them, and was not started")
+            return f"see to what is missing; then: {command}"
         if not self._starts:
             return f"the application is ready. Once it runs, it may send real mail; to start it: {command}"
         try:
@@ -104,8 +119,12 @@ class ApplicationStart:
             message = f"{done}, but the application does not run: {error.message}"
             raise HaopError(message, hint=f"see why: docker compose logs; then: {command}") from error
         if stopped:
-            return f"the application runs without {', '.join(stopped)}, as at the snapshot; to start all: {command}"
-        return "the application runs"
+            checks.note(
+                f"the application runs without {', '.join(stopped)}, as at the snapshot", f"to start all: {command}"
+            )
+        else:
+            checks.note("the application runs")
+        return None
 
 
 def _as_deployed(planned: Plan, manifest: Manifest) -> StoredProject:
@@ -137,7 +156,7 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
     folder, records = Path(files.site.folder), planned.root / DOT_HAOP
     snapshot = files.stored.chosen.snapshot.id
     done = StoreRestore(
-        url=planned.stored.access.url, digest=planned.stored.target, is_new_cluster=False, snapshot=snapshot
+        url=planned.stored.access.url, digest="", is_new_cluster=False, snapshot=snapshot, target=planned.stored.target
     )
     if STORE_RESTORE.read_if_intact(records) == done:
         return ()
@@ -154,10 +173,7 @@ def _restore_files(files: FileRestore, planned: Plan, operator: Operator) -> Seq
 def _differences(files: FileRestore, planned: Plan, others: Sequence[str]) -> Iterator[str]:
     if paths := [os.path.relpath(each) if each.startswith("/") else each for each in others]:
         yield f"these files were here, differ from the backup, and stay: {abridged_list(paths, len(paths))}; {_TO_GET}"
-    if files.stored.chosen.is_late:
-        yield "the files and the images are newer than the database"
     yield from (f"{path} was not restored: it is {why} here" for path, why in files.declined.items())
-    yield from (f"the snapshot is not complete: {each}" for each in files.stored.manifest.problems)
     if not planned.application:
         return
     found = planned.application.found

@@ -53,6 +53,10 @@ LOOKING = (
     Row("rejoin {standby} --dry-run"),
     Row("rebuild {standby} --dry-run"),
     Row("restore --latest --dry-run"),
+    Row("restore cluster --latest --dry-run"),
+    Row("restore file uploads --dry-run", ("no snapshot",), code=2),
+    Row("restore machine --production --dry-run", ("is production already",)),
+    Row("undo 0/1 --dry-run", code=2),
     # The script that examines a node takes a lock beside its data.
     Row("upgrade --check", runtimes=("local",), may_write="*/local/*/upgrade.lock"),
     Row("promote --dry-run", ("follows no other machine",), code=2),
@@ -97,9 +101,9 @@ CHANGING = {
         Row("backup unkeep {backup}", states=OWN_FOLDER),
         Row("backup prune --yes", states=OWN_FOLDER),
     ),
-    "restore": (Row("restore-point here"), Row("restore --to-name here --yes")),
+    "restore": (Row("restore-point here"), Row("restore cluster --to-name here --yes")),
     "copy": (
-        Row("restore --table orders --latest", ("has 100 rows",)),
+        Row("restore table orders --latest --yes", ("has 100 rows",)),
         Row("copy {scratch}/copy --name {name}-copy --first-port {port}"),
     ),
     "drills": (Row("drill failover --yes"), Row("drill run null --yes"), Row("drill restore --yes")),

@@ -3,14 +3,17 @@
 import shutil
 from contextlib import ExitStack
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from haop.backup import repository
 from haop.backup.repository import parse_lineages
+from haop.backup.service import OffsiteStore
 from haop.core.cluster import Cluster
 from haop.core.operations import up
 from haop.core.project import env_file, load, load_folder, toml_text
+from haop.errors import HaopError
 from tests import support
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import archived, cleaned_up, rows, take_backup, write
@@ -98,7 +101,7 @@ def test_line_without_wal_is_refused_before_anything_is_written(restore, folder,
     assert [*folder.rglob("*")] == [folder / "new"]
 
 
-def test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords(stores, restore, haop, folder):
+def test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords(stores, restore, haop, folder, monkeypatch):
     done = restore(URL, "--yes")
 
     with cleaned_up(folder / "new") as cluster:
@@ -106,7 +109,13 @@ def test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords(stores, 
         assert (rows(cluster), settings(cluster)) == ({*range(1, 11)}, ("123", "7MB"))
         assert cluster.secrets.database_password == env_file.values(stores[1])["DATABASE_PASSWORD"]
         assert "is a rehearsal" in done.out
-        assert haop("-C", "new", "restore", "--production").code == 0
+        with monkeypatch.context() as patch:
+            patch.setattr(OffsiteStore, "lineages", Mock(side_effect=HaopError("no answer")))
+            unasked = haop("-C", "new", "restore", "--production")
+        assert (unasked.code, "although it may lack later writes?" in " ".join(unasked.err.split())) == (2, True)
+        assert haop("-C", "new", "restore", "machine", "--production", "--dry-run").code == 0
+        assert "is a rehearsal" in haop("-C", "new", "status").out
+        assert haop("-C", "new", "restore", "machine", "--production").code == 0
         assert "is a rehearsal" not in haop("-C", "new", "status").out
 
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.backup.files.application import add_application, described, fill, uploads, write
-from tests.restore.machine.machines import lost_stack, restore
+from tests.restore.machine.machines import URL, lost_stack, restore
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -49,9 +49,13 @@ def test_production_starts_with_all_its_files(lost):
         assert "may be missing" in plan
         assert (len([*new.folder.iterdir()]), outside.exists()) == (1, False)
 
-        restore(new, "--production")
+        outcome = new.haop("restore", "machine", URL, "--line", "original", "--production", "--yes", "--json")[
+            "outcome"
+        ]
 
+        assert (outcome["complete"], len(outcome["restored"])) == (True, 2)
         assert (running(new), new.orders()) == (["app", "db"], 1002)
+        assert int(new.sql("INSERT INTO orders DEFAULT VALUES RETURNING id")) > 101_002
         assert described(uploads(new)) == new.uploads
         seen = new.docker("compose", "exec", "app", "cat", "/licence.key", "/media/song.ogg", "/src/manage.py")
         assert seen == "the licencela laversion 2"

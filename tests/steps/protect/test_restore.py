@@ -1,5 +1,6 @@
 """The whole restore of a protected container, also interrupted; other data, and both ways out."""
 
+import json
 import re
 import shutil
 import subprocess
@@ -7,6 +8,7 @@ import subprocess
 import pytest
 
 from haop.core.project import load
+from haop.restore import application
 from haop.steps.protect import swap
 from haop.steps.protect.records import SWAP
 from haop.system.waiting import wait_until
@@ -53,6 +55,32 @@ def test_restore_keeps_old_data_configuration_and_passwords(shop):
     assert 'count = "7"' in shop.docker(
         "run", "--rm", "-upostgres", f"-v{volume}:{DATA}", "postgres:17", "sh", "-c", count
     )
+
+
+def test_restore_exits_with_0_only_if_the_application_passes_its_health_check(shop, haop, monkeypatch):
+    # Docker itself would not repeat the check within the test.
+    check = {"test": ["CMD", "psql", "-h", "db", "-U", "shop", "-c", "TABLE reviews"], "interval": "1h"}
+    app = {"image": "postgres:17", "init": True, "entrypoint": ["sleep", "infinity"], "healthcheck": check}
+    shop.sql("ALTER ROLE shop PASSWORD 'of-the-app'")
+    app["environment"] = {"PGPASSWORD": "of-the-app"}
+    (shop.folder / "app.yaml").write_text(json.dumps({"services": {"app": app}}))
+    compose = ("compose", "-f", "compose.yaml", "-f", "app.yaml")
+    shop.docker(*compose, "up", "--detach", "--no-deps", "app")
+    monkeypatch.setattr(application, "_RECOVERY_SECONDS", 6)
+
+    def restore(point):
+        done = haop("-C", str(shop.project), "restore", "cluster", "--to-name", point, "--yes", "--json")
+        return done.code, [each["message"] for each in json.loads(done.out)["outcome"]["missing"]]
+
+    try:
+        shop.write()
+        shop.haop("restore-point", "without-reviews")
+        shop.sql("CREATE TABLE reviews ()")
+        shop.haop("restore-point", "with-reviews")
+        assert restore("without-reviews") == (3, ["the application does not work: app does not pass its health check"])
+        assert restore("with-reviews") == (0, [])
+    finally:
+        shop.docker(*compose, "rm", "--stop", "--force", "--volumes", "app")
 
 
 class Killed(BaseException):

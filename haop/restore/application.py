@@ -1,0 +1,74 @@
+"""Observes that the application, which has gone on running, works on the restored data."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from haop.application import services
+from haop.backup.files.mounts import Application
+from haop.clients.docker import other_project
+from haop.clients.docker.other_project import Container
+from haop.core.cluster import Cluster
+from haop.errors import DeadlineExceeded, HaopError
+from haop.restore.preflight import Preflight
+from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
+from haop.system.waiting import wait_until
+
+_RECOVERY_SECONDS = 60.0  # for an application that has lost its connections
+
+
+@dataclass(frozen=True, slots=True)
+class RunningApplication:
+    """The services that ran beside the database before the restore."""
+
+    project: str
+    services: Collection[str]
+
+
+def running(cluster: Cluster) -> RunningApplication | None:
+    """Return the application's running services; None if haop knows none."""
+    with tolerated("the application will not be checked after the restore"):
+        spec, application = cluster.project.spec, Application.of(cluster.project)
+        if application:
+            project, database = application.project.name, application.database
+        elif spec.container and spec.container.project:
+            project, database = spec.container.project, spec.container.service or ""
+        else:
+            return None
+        with other_project.opened(project) as docker:
+            names = {each.service for each in docker.containers() if each.runs and not each.is_one_off} - {database}
+        return RunningApplication(project, names) if names else None
+    return None
+
+
+def verify(application: RunningApplication, checks: Preflight, progress: Progress) -> None:
+    """Wait until the services run and pass their health checks, and tell `checks` if they do not."""
+    found: list[str] = []
+
+    def works() -> bool:
+        found[:] = _problems(application)
+        return not found
+
+    hint = f"see why: docker compose -p {application.project} logs; then restart it, or deploy its earlier version"
+    try:
+        with progress.step("verify: the application runs"), suppress(DeadlineExceeded):  # the problems say why
+            wait_until(works, deadline=_RECOVERY_SECONDS, pause=1, waiting_for="the application")
+    except HaopError as error:
+        checks.unknown(f"whether the application runs: {error.message}", hint)
+    else:
+        if found:
+            checks.missing(f"the application does not work: {'; '.join(found)}", hint)
+
+
+def _problems(application: RunningApplication) -> Iterator[str]:
+    with other_project.opened(application.project) as docker:
+
+        def checked(container: Container) -> Container:
+            """Docker's own verdict may be from before the restore, or from its outage."""
+            if not (container.health and container.state == "running"):
+                return container
+            return replace(container, health="healthy" if docker.passes_health_check(container) else "unhealthy")
+
+        own = [each for each in docker.containers() if each.service in application.services and not each.is_one_off]
+        yield from services.problems([*map(checked, own)], ())
