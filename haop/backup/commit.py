@@ -1,4 +1,4 @@
-"""The position of a commit, as `haop backup changes` prints it and `--before` and `--undo` take it. Pure."""
+"""The position of a commit, as `haop backup changes` prints it and `--before` and `haop undo` take it. Pure."""
 
 import re
 from dataclasses import dataclass
@@ -36,7 +36,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class CommitRange:
-    """The commits from `first` to `last`, both included, as `--undo` takes them."""
+    """The commits from `first` to `last`, both included, as `haop undo` takes them."""
 
     first: Commit
     last: Commit

@@ -140,7 +140,7 @@ class BackupFeature(Feature):
                 code="rehearsal",
                 severity=Severity.INFO,
                 message="this project is a rehearsal: it sends no heartbeat, and deletes nothing in the offsite store",
-                hint=Hint("if it replaces production: haop restore --production", "restore"),
+                hint=Hint("if it replaces production: haop restore machine --production", "restore"),
             )
         if len(found) == 1 and len(spec.hosts.machines) > 1 and Offsite.name not in spec.sidecars:
             host = spec.host_of(Archive.name)

@@ -37,7 +37,8 @@ def check(cluster: Cluster, *, restoring: bool = False, switching: bool = False)
         raise Refused(f"backup.repository: {folder} shares a folder with the project", hint="choose one elsewhere")
     if not restoring and _has_file(folder, FETCHING, if_denied=False):
         raise Refused(
-            f"{folder} was being filled from the offsite store", hint=Hint("to resume: haop up --from-backup", "up")
+            f"{folder} was being filled from the offsite store",
+            hint=Hint("to resume: haop restore cluster --latest", "restore"),
         )
     if _has_file(folder, SWITCHING, if_denied=False):
         if switching:
@@ -116,7 +117,8 @@ def check_new(base: Path, name: str, project: Path, *, may_have_backups: bool = 
         if may_have_backups:  # the caller checks whose they are
             return folder
         hint: str = Hint(
-            "choose an empty one; to restore them, name it under [backup] in haop.toml: haop up --from-backup", "up"
+            "choose an empty one; to restore them, name it under [backup] in haop.toml: haop restore cluster --latest",
+            "restore",
         )
         raise Refused(f"--backup: {folder} has the backups of another cluster, or cannot be read", hint=hint)
     if unexpected := [entry for entry in entries if not may_precede_identifier(entry)]:
@@ -171,7 +173,9 @@ def check_on_host(cluster: Cluster) -> None:
 
 
 def _lost_cluster_error(archive: Archive) -> Refused:
-    hint = Hint("to restore their latest state: haop up --from-backup; for a new cluster, name another folder", "up")
+    hint = Hint(
+        "to restore their latest state: haop restore cluster; for a new cluster, name another folder", "restore"
+    )
     return Refused(f"no node has data, and {archive.repository} has the backups of a cluster", hint=hint)
 
 

@@ -475,7 +475,7 @@ def parse_backup(info: str) -> Backup:
 
 
 def local_time(moment: datetime) -> str:
-    """Format a time in the operator's time zone, in a form that `haop restore --to-time` accepts."""
+    """Format a time in the operator's time zone, in a form that `haop restore cluster --to-time` accepts."""
     return moment.astimezone().isoformat(" ", "seconds")
 
 

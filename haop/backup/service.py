@@ -272,7 +272,7 @@ class OffsiteStore:
     def fetch(self, lineage: Lineage, segment: str, backups: Sequence[str] = ()) -> None:
         """Download backups, and the WAL from `segment` on, into the repository.
 
-        The repository's files of another lineage are deleted; each `haop up --from-backup` begins a new lineage.
+        The repository's files of another lineage are deleted; each `haop restore cluster` begins a new lineage.
         """
         self._run("fetch", lineage.name, segment, *backups)
 

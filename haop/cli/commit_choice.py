@@ -1,4 +1,4 @@
-"""`haop restore --table` without a target: shows the table's last changes, and asks which one was the mistake."""
+"""`haop restore table` without a target: shows the table's last changes, and asks which one was the mistake."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -20,7 +20,7 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
             severity=Severity.ERROR,
             message=f"{container} has other data than its backups: {why}; these data are not backed up",
             hint=Hint(
-                "to get the backed-up data back: haop restore --latest; to go on with the new data: haop "
+                "to get the backed-up data back: haop restore cluster --latest; to go on with the new data: haop "
                 "protect --accept-data",
                 "restore",
             ),
@@ -47,7 +47,9 @@ def _is_removed(node: Unreachable) -> bool:
 
 
 def _remedy(container: ContainerSpec, node: Unreachable) -> str:
-    restore = Hint(f"see why: haop logs --node {node.name}; if its data are damaged: haop restore --latest", "restore")
+    restore = Hint(
+        f"see why: haop logs --node {node.name}; if its data are damaged: haop restore cluster --latest", "restore"
+    )
     match node.service.state:
         case _ if _is_removed(node):
             start = "run it again" if container.name else f"start it: {container.start_command}"

@@ -1,4 +1,4 @@
-# --- The applied haop.toml, .env and certificates, for `haop restore --from`. Each version is an object of the line,
+# --- The applied haop.toml, .env and certificates, for `haop restore machine`. Each version is an object of the line,
 # configuration/NUMBER-DIGEST.json, and the highest number counts. The service has the file only with the owner's consent.
 
 copy_configuration() {

@@ -394,7 +394,7 @@ as_owner() { psql_in_copy -U "$owner" "$@"; }
 
 primary() {
     list_problems
-    if [ "${2:-}" ]; then repair_indexes "$2" "$3"; fi  # an older haop gives no SQL
+    if [ "${2:-}" ]; then repair_indexes "$2" "$3"; fi  # an older release passes no SQL
     describe_data
     if [ "$unmanaged" ]; then  # the roles stay as they were; see older_data_sql for the subscriptions
         maintain_copy -c 'UPDATE pg_subscription SET subenabled = false'

@@ -25,7 +25,7 @@ $answer
 ANSWER
     history=$(history_of "$timeline") || return 1
     if [ -f "$repository/fetching" ]; then
-        refuse "$repository was being filled from the offsite store: to go on, down --volumes, then up --from-backup"
+        refuse "$repository was being filled from the offsite store: to go on, down --volumes, then restore cluster"
     fi
     require_switched
     known=$(cat "$repository/system_identifier" 2>/dev/null || true)

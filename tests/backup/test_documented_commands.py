@@ -24,7 +24,7 @@ from tests.backup.support import (
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ("backups.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
-COMMIT, SQL_FILE = "0/7A3F120", ".haop/restores/restored_20260131_141500.sql"
+COMMIT = "0/7A3F120"
 ROWS_COMMIT, CONFLICTS = "0/7B90D48", "TABLE restored_20260131_141500.customers_conflicts"
 # These need a bucket, a move or an upgrade. Each has the test that is named here.
 ELSEWHERE = {
@@ -43,8 +43,8 @@ ELSEWHERE = {
     ),
     **dict.fromkeys(
         (
-            f"haop restore {each}"
-            for each in ("--from shop-recovery.env", "--from shop-recovery.env --line original", "--production")
+            f"haop restore machine {each}"
+            for each in ("shop-recovery.env", "shop-recovery.env --line original", "--production")
         ),
         "test_cluster_returns_as_a_rehearsal_with_its_settings_and_passwords",
     ),
@@ -138,7 +138,7 @@ def lose_some_wal(operator):
     await_compressed(operator.cluster, lost).unlink()
     assert lost in operator.follow("backup verify", code=3)
     assert "--accept-loss" in operator.type("restore", "--latest", code=2)
-    operator.follow("restore --latest --accept-loss", answer="shop")
+    operator.follow("restore cluster --latest --accept-loss", answer="shop")
     assert orders(operator.cluster) == [1, 2]
 
 
@@ -146,9 +146,8 @@ def drop_a_table(operator):
     operator.sql("DROP TABLE orders")
     listed = operator.follow("backup changes", code=3)  # for the WAL that was lost
     operator.values[COMMIT] = re.search(r"(\S+) +\S+ +shop +dropped public.orders", listed)[1]
-    assert f"haop restore --table public.orders --before {operator.values[COMMIT]}\n" in listed
-    operator.values[SQL_FILE] = operator.follow("restore --table").split()[-1]
-    operator.follow("psql -f")
+    assert f"haop restore table public.orders --before {operator.values[COMMIT]}\n" in listed
+    operator.follow("restore table", answer="y")
     assert orders(operator.cluster) == [1, 2]
 
 
@@ -157,18 +156,17 @@ def delete_a_row(operator):
     assert "deleted" not in operator.follow("backup changes --since", code=3)
     listed = operator.follow("backup changes --table", code=3)
     commit = re.search(r"(\S+) +\S+ +shop +deleted 1 row of public.orders", listed)[1]
-    assert "has 2 rows" in operator.follow("restore --table", answer=commit)
+    assert "has 2 rows" in operator.follow("restore table", answer=commit)
 
     operator.sql("ALTER TABLE orders ADD CONSTRAINT odd CHECK (id <> 2)")
     operator.values[ROWS_COMMIT] = commit
-    file = operator.values[SQL_FILE] = operator.follow("restore --undo").split()[-1]
-    operator.follow("psql -f", code=1)
-    operator.values[CONFLICTS] = f"TABLE {Path(file).stem}.orders_conflicts"
+    stopped = operator.follow("undo", answer="y\nn", code=2)
+    operator.values[CONFLICTS] = "TABLE " + re.search(r"restored_\w+\.orders_conflicts", stopped)[0]
     assert "it would violate odd" in operator.follow('psql -c "TABLE')
-    operator.sql(re.search(r"DROP SCHEMA .*", operator.follow("psql -f"))[0])
+    operator.follow("undo", answer="y", code=3)
     assert orders(operator.cluster) == [1]
     operator.sql("ALTER TABLE orders DROP CONSTRAINT odd")
-    operator.type("psql", "-f", operator.type("restore", "--undo", commit).split()[-1])
+    operator.type("psql", "-f", operator.type("undo", commit, "--sql-only").split()[-1])
     assert orders(operator.cluster) == [1, 2]
 
 
@@ -176,9 +174,9 @@ def restore_to_time(operator):
     operator.order(3)
     operator.note_the_time()
     operator.order(-4)
-    assert "plan: " in operator.follow("restore --to-time")
+    assert "plan: " in operator.follow("restore cluster --to-time")
     assert orders(operator.cluster) == [-4, 1, 2, 3]
-    operator.follow("restore --to-time", answer="shop")
+    operator.follow("restore cluster --to-time", answer="shop")
     assert orders(operator.cluster) == [1, 2, 3]
 
 
@@ -186,13 +184,13 @@ def use_restore_points(operator):
     operator.order(4)
     operator.follow("restore-point")
     operator.order(-5)
-    operator.follow("restore --to-name", answer="shop")
+    operator.follow("restore cluster --to-name", answer="shop")
     assert orders(operator.cluster) == [1, 2, 3, 4]
     operator.values[BACKUP] = re.search(r"backup (\d{8}T\d{6}Z)", operator.type("backup"))[1]
     operator.follow("backup keep")
     assert [each.id for each in backup.contents(operator.cluster).backups if each.kept] == [operator.values[BACKUP]]
     operator.order(-6)
-    operator.follow("restore --to-name", answer="shop")
+    operator.follow("restore cluster --to-name", answer="shop")
     assert orders(operator.cluster) == [1, 2, 3, 4]
     operator.follow("backup unkeep")
     assert not any(each.kept for each in backup.contents(operator.cluster).backups)
@@ -202,7 +200,7 @@ def lose_the_cluster(operator):
     operator.order(5)
     operator.lose_all_nodes()
     assert operator.values[BACKUP] in operator.follow("backup list")
-    operator.follow("up --from-backup")
+    operator.follow("restore cluster --latest", answer="y")
     assert orders(operator.cluster) == [1, 2, 3, 4, 5]
     operator.order(6)
     operator.note_the_time()

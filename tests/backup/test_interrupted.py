@@ -64,7 +64,7 @@ def test_hints_create_no_empty_cluster_after_a_killed_up_from_backup(shared):
     before = rows_of(shared)
     down(shared, support.Quiet(), volumes=True, report=lambda _: None)
     interrupt((*where, "up", "--from-backup", "--yes"), "after haop.core.state.records.replacement.begin")
-    assert follow_hints(shared.project.root)[-1] == "up --from-backup"
+    assert follow_hints(shared.project.root)[-1] == "restore cluster --yes"
     assert rows_of(shared) == before
 
 

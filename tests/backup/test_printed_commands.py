@@ -88,7 +88,7 @@ class Site:
 
     def haop(self, command):
         words = shlex.split(command)[1:]
-        if words[:2] == ["restore", "--before"]:  # the whole cluster: an operator is asked
+        if words[0] != "backup":  # an operator is asked
             words.append("--yes")
         printed = self.run(sys.executable, "-m", "haop", *words, folder=self.cluster.project.root)
         print(f"$ {command}\n{printed}")
@@ -154,17 +154,17 @@ def first_commands(listed):
 
 
 @pytest.mark.parametrize(
-    ("mistake", "options"),
+    ("mistake", "kinds"),
     [
-        (delete_users, ["--undo"]),
-        (update_all_books, ["--undo"]),
-        (flush, ["--undo"]),
-        (migrate_zero, ["--table", "--undo"]),
-        (load_an_old_dump, ["--before"]),
-        (reset, ["--before"]),
+        (delete_users, ["undo"]),
+        (update_all_books, ["undo"]),
+        (flush, ["undo"]),
+        (migrate_zero, ["table", "undo"]),
+        (load_an_old_dump, ["cluster"]),
+        (reset, ["cluster"]),
     ],
 )
-def test_printed_commands_give_the_earlier_schema_and_rows(site, mistake, options):
+def test_printed_commands_give_the_earlier_schema_and_rows(site, mistake, kinds):
     since = time_between_commits()
     before = site.state()
     names.record(site.cluster)
@@ -174,11 +174,9 @@ def test_printed_commands_give_the_earlier_schema_and_rows(site, mistake, option
     listing = f"haop backup changes --since {since.isoformat()}"
     commands = first_commands(site.haop(listing))
     assert first_commands(site.haop(f"{listing} --table library_book")) == commands
-    assert [command.split()[2] for command in commands] == options
-    for command, option in zip(commands, options, strict=True):
-        printed = site.haop(command)
-        if option != "--before":
-            site.haop(printed.splitlines()[-1])
+    assert [command.replace("restore ", "").split()[1] for command in commands] == kinds
+    for command in commands:
+        site.haop(command)
 
     assert site.state() == before
     assert "No migrations to apply" in site.manage("migrate")

@@ -166,7 +166,7 @@ def test_up_from_backup_after_loss_of_all_nodes(runtime: str, haop: Haop) -> Non
         assert (refused.code, "db1 and db2 already have data" in refused.err) == (2, True)
         assert haop(*where, "down", "--volumes", "--yes").code == 0
         plain_up = haop(*where, "up", "--yes")
-        assert (plain_up.code, "haop up --from-backup" in plain_up.err) == (2, True)
+        assert (plain_up.code, "haop restore cluster" in plain_up.err) == (2, True)
         env = cluster.project.root / ".env"
         env.write_text(re.sub(r"(?m)^POSTGRES_PASSWORD=.*$", "POSTGRES_PASSWORD=another", env.read_text()))
         done = haop(*where, "up", "--from-backup", "--yes")

@@ -58,7 +58,7 @@ def assert_refused(done, *texts):
 
 def test_refusal_leaves_no_project_and_no_object(haop, init, store, folder, monkeypatch):
     store.bucket.put_object(Key="photos/cat.jpg", Body=b"cat")
-    assert_refused(init("shop", f"s3://{BUCKET}/photos"), "has other files", "haop restore --from")
+    assert_refused(init("shop", f"s3://{BUCKET}/photos"), "has other files", "haop restore machine")
     assert_refused(init("shop", "s3://missing/shop"), "bucket exists")
     assert_refused(init("shop", runtime="compose"), "the container itself")
     assert_refused(haop("init", "shop", "--offsite", URL), "--backup /mnt")
@@ -81,7 +81,7 @@ def test_store_with_a_leftover_probe_gets_the_copy_of_one_cluster(haop, init, st
         assert "recovery file" not in caplog.text
         wait_until((folder / "shop-b/offsite.copied").exists, deadline=90, waiting_for="the first upload")
         assert_refused(init("other"), "OFFSITE_PASSWORD is not set")
-        assert_refused(init("other", str(file)), "backups of another database", "haop restore --from")
+        assert_refused(init("other", str(file)), "backups of another database", "haop restore machine")
         monkeypatch.setenv("OFFSITE_PASSWORD", "wrong")
         assert_refused(init("other"), "another OFFSITE_PASSWORD")
 

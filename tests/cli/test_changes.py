@@ -1,4 +1,4 @@
-"""The screen of `haop backup changes`, and the choice of `haop restore --table`, on a listing without servers."""
+"""The screen of `haop backup changes`, and the choice of `haop restore table`, on a listing without servers."""
 
 import heapq
 import json
@@ -122,12 +122,12 @@ def test_each_entry_has_its_own_command(archive, changes):
         " Commit      Time       Database  What",
         " 0/7A3F120   14:02:11   shop      dropped public.orders",
         "   to bring back what was dropped:",
-        "     haop -C shop restore --table public.orders --before 0/7A3F120",
+        "     haop -C shop restore table public.orders --before 0/7A3F120",
         "",
         " 0/7B90D48   14:07:11   shop      deleted 48,112 rows of public.customers",
         "                                  updated 1 row of public.carts",
         "   to undo the changes of rows, and keep all later work:",
-        "     haop -C shop restore --undo 0/7B90D48",
+        "     haop -C shop undo 0/7B90D48",
     ]
 
 
@@ -147,9 +147,9 @@ def test_burst_is_one_entry_whose_commands_begin_at_its_first_commit(archive, ch
         " ..0/100B    14:02:22             deleted 2 rows of public.django_migrations",
         "                                  in 5 commits",
         "   to bring back what was dropped:",
-        "     haop -C shop restore --table public.books --before 0/1000",
+        "     haop -C shop restore table public.books --before 0/1000",
         "   then, to undo the changes of rows, and keep all later work:",
-        "     haop -C shop restore --undo 0/1000..0/100B --table public.django_migrations",
+        "     haop -C shop undo 0/1000..0/100B --table public.django_migrations",
     ]
     assert len(json.loads(changes("--json").out)["changes"]) == 5
     assert "may have begun earlier" in changes("--since", "2026-01-31 14:02:10").out
@@ -161,22 +161,22 @@ def test_burst_is_one_entry_whose_commands_begin_at_its_first_commit(archive, ch
         pytest.param(
             [at(4, Kind.DROPPED_CONSTRAINT, "orders"), at(12, Kind.DROPPED, "orders")],
             [at(0, Kind.DROPPED_CONSTRAINT, "lines"), at(8, Kind.DROPPED_INDEX, "lines")],
-            ["restore --table public.orders --before 0/1000", "copy ../before-1000 --before 0/1000"],
+            ["restore table public.orders --before 0/1000", "copy ../before-1000 --before 0/1000"],
             id="keys dropped first",
         ),
         pytest.param(
             [at(0, Kind.DROPPED, "orders")],
             [at(1, Kind.DELETED, "django_migrations", rows=1), at(99, Kind.DROPPED, "unrelated")],
             [
-                "restore --table public.orders --before 0/1000",
-                "restore --undo 0/1000..0/1001 --table public.django_migrations",
+                "restore table public.orders --before 0/1000",
+                "undo 0/1000..0/1001 --table public.django_migrations",
             ],
             id="migration",
         ),
         pytest.param(
             [at(0, Kind.TRUNCATED, "orders")],
             [at(2, Kind.INSERTED, "django_content_type", rows=9)],
-            ["restore --undo 0/1000..0/1002"],
+            ["undo 0/1000..0/1002"],
             id="flush",
         ),
     ],
@@ -205,56 +205,56 @@ def test_choice_goes_to_the_first_commit_of_a_burst(archive, choose):
         pytest.param(
             [at(0, Kind.DELETED, "a", rows=5000), at(3, Kind.UPDATED, "b", rows=5000)],
             "",
-            ["restore --undo 0/1000", "restore --undo 0/1003"],
+            ["undo 0/1000", "undo 0/1003"],
             id="two mistakes",
         ),
         pytest.param(
             [at(0, Kind.TRUNCATED, "a"), at(1, Kind.TRUNCATED, "b", database_oid=5), at(2, Kind.TRUNCATED, "c")],
             "",
-            ["restore --undo 0/1000..0/1002", "restore --undo 0/1001"],
+            ["undo 0/1000..0/1002", "undo 0/1001"],
             id="another database between",
         ),
         pytest.param(
             [*(at(n, Kind.UPDATED, "job", rows=5000) for n in range(99)), at(99, Kind.DROPPED, "a")],
             "",
-            ["restore --undo 0/1000..0/1062", "restore --table public.a --before 0/1063"],
+            ["undo 0/1000..0/1062", "restore table public.a --before 0/1063"],
             id="during a long job",
         ),
         pytest.param(
             [*(at(n, Kind.TRUNCATED, "staging") for n in range(99)), at(99, Kind.DROPPED, "a")],
             "",
-            ["restore --undo 0/1000..0/1062", "restore --table public.a --before 0/1063"],
+            ["undo 0/1000..0/1062", "restore table public.a --before 0/1063"],
             id="during a job that truncates",
         ),
         pytest.param(
-            [at(0, Kind.DROPPED, "a"), at(1, Kind.DROPPED, "b")], "ab", ["restore --before 0/1000"], id="reset"
+            [at(0, Kind.DROPPED, "a"), at(1, Kind.DROPPED, "b")], "ab", ["restore cluster --before 0/1000"], id="reset"
         ),
         pytest.param(
             [at(0, Kind.DROPPED, "a"), at(1, Kind.DROPPED, "b")],
             "abcde",
-            ["restore --table public.a --table public.b --before 0/1000"],
+            ["restore table public.a public.b --before 0/1000"],
             id="few tables created again",
         ),
         pytest.param(
             [at(0, Kind.DROPPED, "a"), at(2, Kind.DROPPED, "scratch", created=0x1001)],
             "",
-            ["restore --table public.a --before 0/1000"],
+            ["restore table public.a --before 0/1000"],
             id="created within",
         ),
         pytest.param(
             [at(0, Kind.TRUNCATED, "a"), replace(at(1, Kind.DROPPED, "a"), table=("public", "renamed"))],
             "",
-            ["restore --table public.a --before 0/1000"],
+            ["restore table public.a --before 0/1000"],
             id="renamed within",
         ),
         pytest.param(
             [*REVERSED_MIGRATION, at(12, Kind.COLUMNS_CHANGED, "other", columns=Columns(dropped=("book_id",)))],
             "",
-            ["restore --before 0/1000"],
+            ["restore cluster --before 0/1000"],
             id="migration of a remaining table",
         ),
         pytest.param(
-            REVERSED_MIGRATION[:2], "", ["restore --table public.books --before 0/1000"], id="one migration reversed"
+            REVERSED_MIGRATION[:2], "", ["restore table public.books --before 0/1000"], id="one migration reversed"
         ),
         pytest.param([at(0, Kind.COLUMNS_CHANGED, "a", columns=Columns(added=True))], "", [], id="added column"),
         pytest.param([at(0, Kind.DROPPED_INDEX, "a")], "", ["copy ../before-1000 --before 0/1000"], id="index"),
@@ -295,14 +295,14 @@ def test_queue_is_one_note_and_joins_no_mistake(archive, changes):
     out = changes().out
     assert "routine: 20 commits that deleted up to 20 rows of public.queue, the last 0/1014" in out
     restore, listing = commands(out)
-    assert restore == "restore --table public.a --before 0/1009"
+    assert restore == "restore table public.a --before 0/1009"
     assert changes(*listing.split()[2:]).out.count("deleted 20 rows") == 20
 
 
 def test_undo_of_a_burst_leaves_out_the_queue_between_its_commits(archive, changes):
     archive.changes = [at(second, Kind.DELETED, "queue", rows=20) for second in range(21)]
     archive.changes[9:12:2] = at(9, Kind.DELETED, "a", rows=5000), at(11, Kind.UPDATED, "b", rows=5000)
-    assert commands(changes().out)[0] == "restore --undo 0/1009..0/100B --table public.a --table public.b"
+    assert commands(changes().out)[0] == "undo 0/1009..0/100B --table public.a --table public.b"
 
 
 @pytest.mark.parametrize("options", [(), ("--table", "a")])
@@ -312,7 +312,7 @@ def test_undo_by_haop_is_labelled_and_parts_the_mistakes_around_it(archive, chan
     archive.changes = [at(0, table="a", **mistake), repair, at(2, table="a", **mistake)]
     out = changes(*options).out
     assert "updated 5,000 rows of public.a (haop's own undo or move back)" in out
-    assert commands(out) == ["restore --undo 0/1000", "restore --undo 0/1002"]
+    assert commands(out) == ["undo 0/1000", "undo 0/1002"]
     assert [each["repair"] for each in json.loads(changes("--json").out)["changes"]] == [False, True, False]
 
 
@@ -324,7 +324,7 @@ def test_loop_of_small_deletes_is_one_entry_of_its_table(archive, changes, choos
     archive.changes = loop_of_deletes(200)
     out = changes("--table", "orders").out
     assert "deleted 200 rows of public.orders" in out
-    assert commands(out) == ["restore --undo 0/8000000..0/80000C7"]
+    assert commands(out) == ["undo 0/8000000..0/80000C7"]
     assert "deleted 200 rows" in choose(answer="1\n").err
     assert archive.restores == [(archive.changes[0].commit, "shop", [DROP.table])]
 
@@ -333,13 +333,13 @@ def test_loop_of_small_deletes_is_one_entry_of_its_table(archive, changes, choos
 def test_loop_ends_at_another_change_and_needs_eight_commits(archive, changes, other):
     archive.changes = loop_of_deletes(16)
     archive.changes[8] = replace(archive.changes[8], **other)
-    singles = [f"restore --undo {each.commit}" for each in archive.changes[8:]]
-    assert commands(changes("--table", "orders").out) == ["restore --undo 0/8000000..0/8000007", *singles]
+    singles = [f"undo {each.commit}" for each in archive.changes[8:]]
+    assert commands(changes("--table", "orders").out) == ["undo 0/8000000..0/8000007", *singles]
 
 
 def test_many_single_rows_share_one_command_without_a_commit(archive, changes):
     archive.changes = [*single_rows(11)]
-    assert commands(changes("--table", "orders").out) == ["restore --undo COMMIT"]
+    assert commands(changes("--table", "orders").out) == ["undo COMMIT"]
 
 
 def test_each_day_has_its_date(archive, changes):
@@ -411,7 +411,7 @@ def test_change_without_a_name_is_restored_under_a_given_name_that_no_table_has(
     archive.changes, archive.unknown = [replace(DROP, table=None)], ["public.orders"]
     out = changes("--table", "orders").out
     assert "if that was the table" in out
-    assert commands(out) == ["restore --table public.orders --before 0/7A3F120"]
+    assert commands(out) == ["restore table public.orders --before 0/7A3F120"]
 
 
 @pytest.mark.parametrize(("unknown", "database"), [([], DROP.database_oid), (["public.orders"], 7)])

@@ -34,7 +34,8 @@ ELSEWHERE = ("haop.toml", "stack/", ".haop/", ".venv/")
 PAGES = [*sorted(ROOT.glob("*.md")), figures.PAGE, *sorted(DOCS.rglob("*.md"))]
 IDS = [str(page.relative_to(ROOT)) for page in PAGES]
 
-CALL = re.compile(r"(?<!pipx inject )\bhaop ([^\n;,:()`&|\"]*)")
+# The note of a restore in a timeline's history file begins like the command.
+CALL = re.compile(r"(?<!pipx inject )\bhaop (?!restore (?:at=|'|\.\*))([^\n;,:()`&|\"]*)")
 TRANSLATIONS = json.loads((DOCS / "es" / "sources.json").read_text())
 
 # The project has published no repository, no site, no image and no package: a stranger may own each of these names.

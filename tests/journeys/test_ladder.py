@@ -68,9 +68,9 @@ def lose_the_volume(journey):
     assert len(messages) == 1, messages
     for text in (str(messages[0]), refused.stderr):
         assert "has other data than its backups" in text
-        assert "restore --latest" in text
+        assert "restore cluster --latest" in text
         assert "protect --accept-data" in text
-    machine.run("haop restore --latest --yes")
+    machine.run("haop restore cluster --latest --yes")
     journey.check(_BETWEEN)
 
 

@@ -63,5 +63,5 @@ def test_missing_adopted_volume_has_the_only_hint(monkeypatch, tmp_path):
     found = [finding("unreachable", "db1", only_up()), finding("no-primary", hint=only_up())]
     outage, node = stopped_services.explained(shop, cluster(stopped("db1")), found)
     assert outage.message == "no node answers: the adopted volume data is not on this machine"
-    assert "haop up --from-backup" in outage.hint
+    assert "haop restore cluster" in outage.hint
     assert node == finding("unreachable", "db1")

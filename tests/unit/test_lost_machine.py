@@ -1,4 +1,4 @@
-"""What `haop restore --from` makes of a stored project, on a machine that differs from the lost one."""
+"""What `haop restore machine` makes of a stored project, on a machine that differs from the lost one."""
 
 import socket
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The lock of `haop up --from-backup`, in a folder that was copied whole from a lost machine."""
+"""The lock of `haop restore cluster`, in a folder that was copied whole from a lost machine."""
 
 from haop.core.cluster import command_lock
 from haop.core.project import guard_hold

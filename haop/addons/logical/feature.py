@@ -96,7 +96,7 @@ class LogicalFeature(Feature):
             from haop.core.operations import post_restore  # noqa: PLC0415 - it imports jinja2, which would slow down every command
 
             names = [name for name in post_restore.disabled_subscriptions(cluster) if name in replaced.subscriptions]
-            yield from findings.disabled(names, replaced.by)
+            yield from findings.disabled(names, replaced.command)
         if not spec.logical or not status.primary:
             return
         with slot_sync(cluster) as slots:

@@ -1,4 +1,4 @@
-"""Warns if `haop up --from-backup` runs with an older copy of `haop.toml` or `.env` than the lost machine had."""
+"""Warns if `haop restore cluster` runs with an older copy of `haop.toml` or `.env` than the lost machine had."""
 
 from haop.backup.records import STORED_FILE
 from haop.core.project import CONFIG, ENV, Project, applied, differences, env_file

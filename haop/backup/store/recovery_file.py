@@ -19,7 +19,7 @@ _FLAT_PRIVATE_KEY = re.compile(r"(-----BEGIN [A-Z ]+-----)([A-Za-z0-9+/=\s]+)(--
 _HEADER = """# The recovery file of {name}, written by haop. Keep it secret, and not only on the database's machine.
 # After the loss of that machine, put this file into the application's folder, or into an empty one, and run:
 #
-#   haop restore --from {file}
+#   haop restore machine {file}
 #
 """
 

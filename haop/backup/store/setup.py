@@ -165,6 +165,6 @@ def _unreadable_error(access: StoreAccess, *, is_present: bool) -> Refused:
 
 def _way_out(access: StoreAccess) -> str:
     return Hint(
-        f"choose an empty prefix; to bring a lost database back: haop restore --from {shlex.quote(access.url)}",
+        f"choose an empty prefix; to bring a lost database back: haop restore machine {shlex.quote(access.url)}",
         "restore",
     )

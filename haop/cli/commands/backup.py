@@ -153,7 +153,7 @@ def verify(
 def keep(ctx: typer.Context, backup: IdArgument) -> None:
     """Never remove a backup, however old it is.
 
-    Once it is older than `keep`, the WAL after it is removed: haop restore --to-name BACKUP then restores it alone.
+    Once it is older than `keep`, the WAL after it is removed: --to-name BACKUP then restores it alone.
 
     \b
     Examples:
@@ -164,7 +164,7 @@ def keep(ctx: typer.Context, backup: IdArgument) -> None:
     cluster = open_cluster(ctx)
     commands.set_kept(cluster, backup, kept=True)
     if cluster.project.spec.hosts and archive_with_files(cluster.project.spec.sidecars):
-        hint = Hint(f"keep a copy of what you need: haop restore --path PATH --to-name {backup}", "restore")
+        hint = Hint(f"keep a copy of what you need: haop restore file PATH --to-name {backup}", "restore")
         Terminal().warn("over several hosts, the snapshot of the application's files still expires", hint)
 
 
@@ -225,7 +225,7 @@ def restore_point(
     \b
     Examples:
       haop restore-point before-migration-42
-      haop restore --to-name before-migration-42
+      haop restore cluster --to-name before-migration-42
     """
     from haop.backup import commands
 

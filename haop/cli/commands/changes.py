@@ -53,7 +53,7 @@ def changes(
       haop backup changes
       haop backup changes --since yesterday --until "10 minutes ago"
       haop backup changes --table public.orders --since 2h
-      haop restore --table public.orders --before 0/7A3F120
+      haop restore table public.orders --before 0/7A3F120
     """
     from haop.backup.changes.bursts import WholeBursts
     from haop.backup.changes.listing import find

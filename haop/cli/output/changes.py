@@ -60,7 +60,7 @@ def listed(
 ) -> Result:
     """Return the text and JSON of `haop backup changes`, with exit code 3 if some WAL could not be read.
 
-    `default_database` is that of `haop restore --table` without --database; `haop` begins a printed command. A query
+    `default_database` is that of `haop restore table` without --database; `haop` begins a printed command. A query
     for some tables needs the `whole` bursts.
     """
     is_complete = all(period.is_before_archive for period in listing.unread)
@@ -190,17 +190,20 @@ class _Screen:
 
     def _arguments(self, burst: Burst, way: Way) -> str:
         first, last = burst.first.commit, burst.last.commit
-        tables = table_options(way.tables, burst.first.database or "", self._default_database) if way.tables else ""
+        database = burst.first.database or ""
         match way.means:
             case Means.UNDO:
+                options = table_options(way.tables, database, self._default_database) if way.tables else ""
                 commits = first if first == last else f"{first}..{last}"
-                return f"restore --undo {commits} {tables}".rstrip()
+                return f"undo {commits} {options}".rstrip()
             case Means.DROPPED_TABLES | Means.EARLIER_TABLES | Means.UNRECORDED_TABLES:
-                return f"restore {tables} --before {first}"
+                names = [shlex.quote(format_table_name(each)) for each in way.tables]
+                options = table_options((), database, self._default_database)
+                return " ".join(filter(None, ["restore table", *names, options, f"--before {first}"]))
             case Means.CLUSTER_FOR_RESET | Means.CLUSTER_FOR_MIGRATION:
-                return f"restore --before {first}"
+                return f"restore cluster --before {first}"
             case Means.CLUSTER_FOR_DATABASE:
-                return f"restore --before {first} --dry-run"
+                return f"restore cluster --before {first} --dry-run"
         return copy_before(first)
 
     def _notes(self, routines: Iterable[Routine]) -> Iterator[Part]:
@@ -217,7 +220,7 @@ class _Screen:
             yield f"{NUMBER_NOTE}; if you know the name, restore it as usual"
         if self._lacks_commands:
             yield "to undo one of the other commits, and keep all later work:"
-            yield verbatim(f"  {self._haop} restore --undo COMMIT")
+            yield verbatim(f"  {self._haop} undo COMMIT")
 
 
 def _without_setup(burst: Burst) -> list[Change]:

@@ -123,9 +123,9 @@ def create(client: docker.APIClient, volume: str) -> None:
 def hint_without_volume(node: str) -> str:
     """Return the hint for a node whose adopted volume is not on this machine."""
     return Hint(
-        "if all nodes are lost: haop up --from-backup; on a second machine: haop follow ssh://USER@HOST/FOLDER; "
+        "if all nodes are lost: haop restore cluster; on a second machine: haop follow ssh://USER@HOST/FOLDER; "
         f"else restore the volume, or remove `volume` from {node} in haop.toml: {node} then gets a new one",
-        "up",
+        "restore",
     )
 
 

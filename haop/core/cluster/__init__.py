@@ -145,7 +145,7 @@ class Cluster:
     def restorable(self) -> Restorable:
         """Return the replication engine; raise `Refused` if it cannot start from restored data."""
         if not isinstance(self.engine, Restorable):
-            hint = Hint("restore a table: haop restore --table", "restore")
+            hint = Hint("restore a table: haop restore table NAME", "restore")
             raise Refused("this engine cannot begin with restored data", hint=hint)
         return self.engine
 

@@ -57,7 +57,7 @@ class Feature:
         """
 
     def beside_recovery(self, cluster: Cluster) -> None:
-        """Do slow work of the next `haop up` in a thread, while `haop up --from-backup` recovers the data."""
+        """Do slow work of the next `haop up` in a thread, while `haop restore cluster` recovers the data."""
 
     def before_clones(self, cluster: Cluster, progress: Progress) -> None:
         """Do what the application's writes need, once the primary runs: the standbys' clones may take hours.

@@ -38,7 +38,7 @@ TLS = TLS_FOLDER.in_project
 PACKAGE = "package-digest"
 PACKED = "configuration.json"  # the name of all files together, among the secrets of a service
 _AUTHORITY_KEY = PRIVATE_KEY.named("ca").in_project
-# Needed by no service, but by `haop join` and `haop restore --from`.
+# Needed by no service, but by `haop join` and `haop restore machine`.
 _KEPT_FOR_JOIN = (
     ".gitignore",
     f"{ENV}.example",

@@ -73,7 +73,7 @@ def with_recovered_tasks(project: Project, found: Iterable[Finding], recovered: 
     stale = {_failed_task(record, task, failure): task for task, failure in failures if record and task in recovered}
     for finding in found:
         if record and (task := stale.get(finding)):
-            message = f"after haop {record.by} the step '{task}' failed, but works by now; haop up completes it"
+            message = f"after haop {record.command} the step '{task}' failed, but works by now; haop up completes it"
             yield Finding(code="step-failed", severity=Severity.INFO, message=message)
         else:
             yield finding
@@ -135,9 +135,9 @@ def _unfinished_post_restore(project: Project) -> Iterator[Unfinished]:
     if not (record := replacement.read(project)):
         return
     if record.is_interrupted and locks.command_record(project):
-        yield in_progress(f"the last steps of haop {record.by}")
+        yield in_progress(f"the last steps of haop {record.command}")
     elif record.is_interrupted:
-        yield Unfinished(interrupted_finding(f"interrupted: haop {record.by}", only_up("complete it")))
+        yield Unfinished(interrupted_finding(f"interrupted: haop {record.command}", only_up("complete it")))
     for task, failure in record.failures.items():
         if task is not Task.ROUTES:  # the status tries them by itself
             yield Unfinished(_failed_task(record, task, failure))
@@ -148,7 +148,7 @@ def _failed_task(record: Replacement, task: Task, failure: Failure) -> Finding:
     return Finding(
         code="step-failed",
         severity=Severity.WARNING if is_danger else Severity.INFO,
-        message=f"after haop {record.by}, {task.consequence}: {failure.message}",
+        message=f"after haop {record.command}, {task.consequence}: {failure.message}",
         hint=failure.remedy if is_danger else None,
     )
 

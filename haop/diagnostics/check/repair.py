@@ -74,9 +74,7 @@ def _without_good_copy(reading: Reading, *, has_backups: bool) -> str:
         return f"{problem}; compute it again: {refresh}; haop check"
     if not has_backups:
         return f"{problem}, and there are no backups; to save its other rows: {_EXPLAIN}"
-    restore = Hint(
-        f"haop restore --latest --database {quote(reading.database)} --table {quote(table.quoted)}", "restore"
-    )
+    restore = Hint(f"haop restore table {quote(table.quoted)} --database {quote(reading.database)} --latest", "restore")
     return Hint(
         f"{problem}; get it from the backups: {restore}; if they are damaged, too: {_EXPLAIN}; "
         "after the repair: haop backup --full; haop drill restore",

@@ -79,7 +79,9 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
     else:
         by_hand = Hint("reboot, then: haop status")
         reboot = ("power-cut",), by_hand if facts.spec.container else Hint("haop drill run power-cut", "drill")
-        how = "the database, in the offsite store; the service is down until haop restore --from with the recovery file"
+        how = (
+            "the database, in the offsite store; the service is down until haop restore machine with the recovery file"
+        )
         if "offsite-data-only" in facts.finding_codes:
             how += "; the store has no settings, passwords or certificates"
         machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)

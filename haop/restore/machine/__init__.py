@@ -1,4 +1,4 @@
-"""`haop restore --from`: brings a project back on a new machine, from nothing but its offsite store.
+"""`haop restore machine`: brings a project back on a new machine, from nothing but its offsite store.
 
-Begin with `command.py`. It writes the project that `plan.py` describes, then does what `haop up --from-backup` does.
+Begin with `command.py`. It writes the project that `plan.py` describes, then does what `haop restore cluster` does.
 """

@@ -16,11 +16,11 @@ from haop.application.yaml_text import dumps
 from haop.errors import HaopError, Refused
 
 _HEADING = """\
-# Written by haop restore --from, because this folder had no Compose file. It has only the database.
+# Written by haop restore machine, because this folder had no Compose file. It has only the database.
 # Replace it with your application's own file, and then run: {command}
 """
 _NAME_FILE = """\
-# Written by haop restore --from. Keep it: with the project's former name, Compose finds the volume of the database.
+# Written by haop restore machine. Keep it: with the project's former name, Compose finds the volume of the database.
 name: {name}
 services: {{}}
 """

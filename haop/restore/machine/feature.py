@@ -1,4 +1,4 @@
-"""The hook of `haop restore --from` in `haop up`, which may be the command that completes the restore."""
+"""The hook of `haop restore machine` in `haop up`, which may be the command that completes the restore."""
 
 from haop.core.cluster import Cluster
 from haop.core.cluster.feature import Feature

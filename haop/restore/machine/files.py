@@ -126,7 +126,7 @@ class FileRestore:
         if is_ahead and chosen.snapshot.began > commit + _USUAL_DELAY_SECONDS and recovery.choice.open_ended:
             checks.note(f"the files are newer than the database, whose last commit is of {choice.moment(commit)}")
         if chosen.following and chosen.until is None:
-            hint = Hint(f'get them: haop restore --path PATH --to-time "{choice.moment(commit)}"', "restore")
+            hint = Hint(f'get them: haop restore file PATH --to-time "{choice.moment(commit)}"', "restore")
             if chosen.following.ended < commit:
                 checks.missing(f"the uploads after {choice.moment(chosen.following.began)} are not restored", hint)
             chosen = replace(chosen, until=commit)

@@ -1,4 +1,4 @@
-"""Works out the project that `haop restore --from` writes on this machine. Changes nothing."""
+"""Works out the project that `haop restore machine` writes on this machine. Changes nothing."""
 
 import os
 import secrets
@@ -207,13 +207,14 @@ def _require_free(root: Path, *, is_stored: bool) -> None:
 def _taken_error(root: Path) -> Refused:
     if (project := loading.peek(root)) and project.spec.rehearsal:
         hint = Hint(
-            f"to go on with its data: haop restore --production; to restore anew, first {END_REHEARSAL}", "restore"
+            f"to go on with its data: haop restore machine --production; to restore anew, first {END_REHEARSAL}",
+            "restore",
         )
         return Refused(f"{root} has an earlier restore, which is a rehearsal", hint=hint)
     hint = Hint(
-        "if its database runs: haop status; to restore with its own files: haop up --from-backup; "
+        "if its database runs: haop status; to restore with its own files: haop restore cluster --latest; "
         "to restore with the store's files, move that folder away",
-        "up",
+        "restore",
     )
     return Refused(f"{root} is a project already", hint=hint)
 

@@ -1,4 +1,4 @@
-"""What `haop restore --from URL` stores."""
+"""What `haop restore machine URL` stores."""
 
 from dataclasses import dataclass
 
@@ -21,7 +21,7 @@ class StoreRestore:
 STORE_RESTORE = Record(
     "restore-from.json",
     StoreRestore,
-    about="The `haop restore --from URL` that has begun.",
+    about="The `haop restore machine URL` that has begun.",
     location=Location.PROJECT,
     # Without the record alone, `haop up` would start an empty database.
     repair="begin that restore anew: haop down --volumes; move the project folder away; then repeat the restore",
@@ -29,7 +29,7 @@ STORE_RESTORE = Record(
 REPLACED_CONFIG = Record(
     "haop.toml.from-folder",
     bytes,
-    about="A checkout's `haop.toml` that `haop restore --from URL` has replaced with the store's.",
+    about="A checkout's `haop.toml` that `haop restore machine URL` has replaced with the store's.",
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,
     secret=True,

@@ -1,4 +1,4 @@
-"""A `haop restore --from` that has written the project, and not its data. `haop up` would start an empty database."""
+"""A `haop restore machine` that has written the project, and not its data. `haop up` would start an empty database."""
 
 import shlex
 from collections.abc import Iterator
@@ -15,5 +15,5 @@ def unfinished(project: Project) -> Iterator[Unfinished]:
         return
     if not (begun := STORE_RESTORE.read(project)) or locks.command_record(project):  # the latter: the restore itself
         return
-    hint = Hint(f"repeat it, with its target if it had one: haop restore --from {shlex.quote(begun.url)}", "restore")
-    yield Unfinished(interrupted_finding("haop restore --from has not restored the data yet", hint), {"restore"})
+    hint = Hint(f"repeat it, with its target if it had one: haop restore machine {shlex.quote(begun.url)}", "restore")
+    yield Unfinished(interrupted_finding("haop restore machine has not restored the data yet", hint), {"restore"})

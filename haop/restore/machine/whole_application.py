@@ -1,4 +1,4 @@
-"""The steps of `haop restore --from` around the database's restore, if the store has the application's files."""
+"""The steps of `haop restore machine` around the database's restore, if the store has the application's files."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -29,7 +29,7 @@ from haop.restore.request import MachineRequest
 from haop.steps.protect.definition import DEFINITION
 from haop.system.dialogue import Operator, on_interrupt
 
-_TO_GET = "to get the backup's beside them: haop restore --path PATH, with your target"
+_TO_GET = "to get the backup's beside them: haop restore file PATH, with your target"
 
 
 def prepare(

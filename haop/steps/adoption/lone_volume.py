@@ -49,7 +49,7 @@ def doubt(cluster: Cluster) -> MayLackCommits | None:
     why = adopted_volume.run(cluster, node, "doubt") or ("the cluster has backups, which may be newer" * has_backups)
     if not why:
         return None
-    restore = Hint("to restore the backups instead, move its files away, then: haop up --from-backup; ", "up")
+    restore = Hint("to restore the backups instead, move its files away, then: haop restore cluster; ", "restore")
     from_backup = restore if has_backups else ""
     error = MayLackCommits(
         f"{spec.application.volumes[node]} has the only data on this machine, and they may lack commits: {why}",

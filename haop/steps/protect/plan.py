@@ -256,7 +256,7 @@ def require_own_backups(plan: Plan, repository: str) -> None:
     ):
         hint = Hint(
             "; to restore them here, protect with an empty folder first, and name theirs under [backup] in the new "
-            "haop.toml; then: haop up --yes, haop restore --latest",
+            "haop.toml; then: haop up --yes, haop restore cluster --latest",
             "up",
             "restore",
         )

@@ -110,7 +110,7 @@ def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> No
     assert (refused.code, "already have data" in refused.err) == (2, True), refused.err
     assert haop(*where, "down", "--volumes", "--yes").code == 0
     plain_up = haop(*where, "up", "--yes")
-    assert (plain_up.code, "haop up --from-backup" in plain_up.err) == (2, True), plain_up.err
+    assert (plain_up.code, "haop restore cluster" in plain_up.err) == (2, True), plain_up.err
     done = haop(*where, "up", "--from-backup", "--yes")
     assert_outcome(done, shop, backup_disk(shop))
     assert rows(shop) == known

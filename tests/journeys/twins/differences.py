@@ -28,5 +28,5 @@ class Difference(Row):
 class ProtectedDifference(Row):
     """The rows of "Your routines" in docs/protect.md. Any other difference from a plain container is a defect."""
 
-    OTHER_DATA = ("You start the container on other data.", "restore --latest", "protect --accept-data")
+    OTHER_DATA = ("You start the container on other data.", "restore cluster --latest", "protect --accept-data")
     ALL_DUMPED = ("You run `pg_dumpall`.",)

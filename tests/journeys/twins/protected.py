@@ -36,12 +36,12 @@ class ProtectedTwin(Twin):
             moment = self.run("sql 'SELECT now()'")
             self.run("sql 'DROP TABLE orders'")
             self.restore_haops_folder()
-            self.exceptions.append("haop restore --to-time")
-            self.run(f"haop restore --to-time '{moment}' --yes")
+            self.exceptions.append("haop restore cluster --to-time")
+            self.run(f"haop restore cluster --to-time '{moment}' --yes")
         else:
             self.run("compose down --volumes; rm -rf pg; ./start.sh")
             assert self.rows() == []
-            self.remedy(ProtectedDifference.OTHER_DATA, "restore --latest")
+            self.remedy(ProtectedDifference.OTHER_DATA, "restore cluster --latest")
 
     def follow_renamed_project(self) -> None:
         """Follow the hint of `haop status`: with another name and data path, the stack might be a copy for staging."""

@@ -1,1 +1,1 @@
-"""`haop restore --from`, on one Docker engine that forgets the lost stack."""
+"""`haop restore machine`, on one Docker engine that forgets the lost stack."""

@@ -93,7 +93,7 @@ def replace_data(stack, inbox):
     stack.docker("compose", "down", "--volumes")
     stack.up()
     body = inbox.next("^the service db .* has other data")
-    assert re.search("Do: .*haop restore --latest.*haop protect --accept-data", body)
+    assert re.search("Do: .*haop restore cluster --latest.*haop protect --accept-data", body)
     assert "Writes: go to the other data" in body
 
 

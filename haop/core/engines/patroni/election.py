@@ -120,7 +120,8 @@ class Election:
         nodes = self._nodes
         for name, reason in surveyed.damaged.items():
             raise NoPrimary(
-                f"the data of {name} cannot be read: {reason}", hint=Hint("restore them: haop up --from-backup", "up")
+                f"the data of {name} cannot be read: {reason}",
+                hint=Hint("restore them: haop down --volumes, then haop restore cluster", "restore"),
             )
         if survey.read(nodes).system or deployment.read(nodes.project).has_database or removed_nodes(nodes):
             where = f"; the host of {' and '.join(surveyed.silent)} does not answer" if surveyed.silent else ""
@@ -128,7 +129,8 @@ class Election:
                 f"this cluster has had a database, but no node has its data{where}",
                 hint=Hint(
                     "start the hosts that have them, or put them back into haop.toml; to restore a backup: "
-                    "haop up --from-backup; to begin with an empty database: haop down --volumes, then haop up",
+                    "haop restore cluster; to begin with an empty database: haop down --volumes, then haop up",
+                    "restore",
                     "up",
                 ),
             )

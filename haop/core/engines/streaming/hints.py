@@ -6,7 +6,7 @@ from haop.model.hint import Hint, only_up
 from haop.model.promotion import AcceptedLoss, Verdict
 from haop.model.status import ClusterStatus
 
-_RESTORE = Hint("restore a backup: haop down --volumes, then haop up --from-backup", "up")
+_RESTORE = Hint("restore a backup: haop down --volumes, then haop restore cluster", "restore")
 
 
 def after_refusal(members: Members, status: ClusterStatus, name: str, verdict: Verdict) -> str:

@@ -150,7 +150,7 @@ ORIGINAL_COMPOSE_FILE = Entry(
 PROTECTED_CONTAINER = Record(
     "protected-container.json",
     dict[str, Any],
-    about="How a protected container was defined at the last `haop up`, for `haop restore --from URL`.",
+    about="How a protected container was defined at the last `haop up`, for `haop restore machine URL`.",
     location=Location.PROJECT,
     secret=True,
 )

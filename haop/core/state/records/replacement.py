@@ -66,6 +66,11 @@ class Replacement:
     subscriptions: tuple[str, ...] = ()  # that were disabled; until `haop acknowledge`
 
     @property
+    def command(self) -> str:
+        """The command for a message; `by` is stored, and keeps its first spelling."""
+        return "restore cluster" if self.by == FROM_BACKUP else self.by
+
+    @property
     def is_interrupted(self) -> bool:
         """Whether a post-restore task is left that has not failed, and does not wait for a task that has."""
         waiting = {Task.BACKUP} if Task.ARCHIVE in self.failures else set()
