@@ -46,6 +46,7 @@ OF_ANY_SERVER = (
     "haop.drills",
     "haop.backup",
     "haop.monitoring",
+    "haop.application",
     "haop.backup.files",
     "haop.restore.machine",
 )

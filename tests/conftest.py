@@ -1,5 +1,6 @@
 """Checks of the test requirements, the random seed, and the shared fixtures."""
 
+import atexit
 import fcntl
 import gc
 import os
@@ -32,6 +33,9 @@ from tests.tiers.versions import MORE_POSTGRES, NEWEST, OLDEST
 # In the environment, so that parallel test workers have the same values.
 os.environ.pop("COLUMNS", None)  # haop's output has the same width wherever tests run
 os.environ["HAOP_SIZING"] = "off"  # and a new project the same settings
+if "HAOP_TEST_STATE" not in os.environ:  # private folders must not pile up in the developer's home
+    os.environ["XDG_STATE_HOME"] = os.environ["HAOP_TEST_STATE"] = tempfile.mkdtemp(prefix="haop-state-")
+    atexit.register(shutil.rmtree, os.environ["XDG_STATE_HOME"], ignore_errors=True)
 SEED = int(os.environ.setdefault("SEED", str(random.SystemRandom().randrange(10**6))))
 MAJORS = (OLDEST, NEWEST)
 RUNTIMES = ("local", "compose")

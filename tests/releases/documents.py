@@ -134,6 +134,7 @@ def _protect() -> Documents:
         roles=(),
         facts=Mock(missing_settings={}, rules=()),
         mounts_without_backup=(),
+        secrets=None,
     )
     seen = replace(SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW)
     yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), is_last=True), STORE_PLAN)

@@ -238,7 +238,7 @@ def _go_on(
     show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
-        done = ladder.go_on(undone, files, terminal)
+        done = ladder.go_on(undone, planned, files, terminal)
         store.turn_on(undone.root)
         _show_result(*done, store, as_json=as_json)
 

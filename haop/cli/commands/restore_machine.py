@@ -71,7 +71,7 @@ def machine(ctx: typer.Context, request: MachineRequest, *, yes: bool, as_json: 
         else Hooks()
     )
     done = command.run(root, found, request, checks, terminal, hooks=hooks, start_application=early)
-    for kept in start.glob("*recovery*.env"):
+    for kept in (each for each in start.glob("*recovery*.env") if not each.is_symlink()):
         terminal.caution(
             f"take {kept.name} out of this folder, where git or an image's build could pick its secrets up"
         )

@@ -178,6 +178,8 @@ def _memory(plan: AdoptionPlan) -> str:
 
 
 def _folder_line(plan: AdoptionPlan, folder: str) -> str:
+    if plan.secrets:
+        return f"settings go into {folder}, passwords into {plan.secrets.parent}"
     if plan.was_protected:
         return f"the folder {folder} stays, and the same backups go on"
     return f"settings and passwords go into the new folder {folder}"

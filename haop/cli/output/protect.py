@@ -26,6 +26,7 @@ def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
         "container": planned.container.name,
         "postgres": planned.spec.postgres,
         "folder": str(planned.root),
+        "secrets": planned.secrets and str(planned.secrets.parent),
         "repository": protection.backup,
         "roles": (ADMIN, *planned.roles, setup.GROUP),
         "database": DATABASE,
@@ -51,6 +52,8 @@ def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
     yield f"  backups   {protection.backup}"
     yield f"  services  {planned.spec.name}-backup-1; {planned.spec.name}-guard-1, with Docker's socket"
     yield f"  folder    {planned.root}"
+    if planned.secrets:
+        yield f"  secrets   {planned.secrets.summary}"
     if facts.edited:
         yield f"note: the reload also applies your own changes of {', '.join(facts.edited)}"
     if facts.can_add_rules and not facts.keeps_rules:

@@ -196,6 +196,9 @@ class Feature:
         `start` is the folder in which the command was run.
         """
 
+    def after_folder_restored(self, cluster: Cluster) -> None:
+        """Do the feature's work after `haop join` has written `.env` into a project folder that lacked the file."""
+
     def after_deletion(self, cluster: Cluster) -> None:
         """Remove the feature's records of the data that `haop down --volumes` has deleted."""
 

@@ -22,8 +22,10 @@ from haop.core.project import (
     load,
     load_folder,
     location,
+    lost_folders,
     migration,
     moved,
+    private_folder,
 )
 from haop.core.project.audit import record
 from haop.core.runtimes.compose import applied_volume
@@ -52,7 +54,7 @@ def join(folder: Path, name: str | None = None) -> Joined:
 
     Args:
         folder: if it has other files and no project, the project gets a sub-folder with the cluster's name.
-        name: of the cluster, if this machine has several and the folder does not say which.
+        name: of the cluster, if this machine has several and none has run from the folder.
 
     Raises:
         Refused: there is no such cluster, or the folder has files of another one.
@@ -83,6 +85,9 @@ def join(folder: Path, name: str | None = None) -> Joined:
         return joined
     if found and not found.spec.deployment.in_containers:
         return complete(found.root, applied.read_folder(found.applied), found.spec.name)
+    known = [] if found else [each for each in lost_folders.clusters_of(folder) if name in {None, each.name}]
+    if len(known) == 1:
+        return complete(known[0].root, applied_volume.read(known[0].name), known[0].name)
     name = found.spec.name if found else _choose(name, folder)
     is_taken = folder.is_dir() and any(folder.iterdir())
     return complete(root or (folder / name if is_taken else folder), applied_volume.read(name), name)
@@ -188,6 +193,8 @@ def complete(root: Path, files: applied.Files, name: str) -> Joined:
         ADOPTION.write(project, adoption)
         written.append(str(ADOPTION.path(project)))
     cluster = Cluster.of(desired_configuration.read(load(root)).project)
+    if ENV in written:
+        _after_folder_restored(cluster)
     render.refresh(cluster)
     record(cluster.project, "join", f"wrote {render.summary(written)}" if written else "no file was missing")
     return Joined(cluster.project, tuple(written))
@@ -225,8 +232,15 @@ def _from_hosts(project: Project) -> Joined:
         applied.stage(running, dict)
         applied.publish_configuration(running)
     HostsRuntime(project, project.secrets().cluster_id).admit()
+    _after_folder_restored(Cluster.of(project))
     record(project, "join", f"read {', '.join(found[newest].files)} from {newest}")
     return Joined(project, tuple(found[newest].files), newest)
+
+
+def _after_folder_restored(cluster: Cluster) -> None:
+    private_folder.settle(cluster.project.root)
+    for feature in features(cluster.deployment):
+        feature.after_folder_restored(cluster)
 
 
 def _intact_adoption(project: Project, files: applied.Files) -> dict[str, Any] | None:

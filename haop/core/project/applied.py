@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path, PurePath
 from typing import TypeAlias
 
-from haop.core.project import CONFIG, ENV, Project, project_folder
+from haop.core.project import CONFIG, ENV, Project, private_folder, project_folder
 from haop.core.state import declarations, directory
 from haop.core.state.record import DOT_HAOP, Deleted
 from haop.core.state.records.configuration import (
@@ -142,11 +142,13 @@ def restore_missing_files(root: Path, files: Files, *, only: str = "") -> list[s
 
     `haop.toml` and `ca.crt` come last, so that an interrupted call can be repeated.
     """
+    private_folder.settle(root)
     names = [name for name in files if name.startswith(only) and name not in {PLACEMENT.name, PACKAGE}]
     missing = sorted((name for name in names if not (root / name).exists()), key=lambda n: (n == CONFIG, "ca.crt" in n))
     for name in missing:
         is_secret = name == ENV or (name.startswith(DOT_HAOP) and not name.endswith(".crt"))
         state_file.replace(root / name, files[name], mode=0o600 if is_secret else 0o644)
+    private_folder.settle(root)  # links a new `.env`
     return missing
 
 

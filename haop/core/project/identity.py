@@ -39,7 +39,7 @@ def state_directory_of(root: Path) -> Path | None:
     named_directory = directory.for_cluster(env_id) if env_id else directory.linked_from(root / DOT_HAOP)
     if named_directory and project_folder_of(named_directory) == root:
         return named_directory
-    for state_directory in _state_directories():
+    for state_directory in state_directories():
         folder = project_folder_of(state_directory)
         if folder == root and (is_peer(state_directory, env_id) or _may_belong_to(root, state_directory)):
             return state_directory
@@ -112,7 +112,7 @@ def forget_project_folder(root: Path) -> None:
 
     The cluster of a deleted folder with this path must not take the new project for its own.
     """
-    for state_directory in _state_directories():
+    for state_directory in state_directories():
         if project_folder_of(state_directory) == root.resolve():
             PROJECT_FOLDER.remove(state_directory)
 
@@ -133,7 +133,8 @@ def _recorded_stamp(state_directory: Path) -> str | None:
     return record.stamp if record else None
 
 
-def _state_directories() -> list[Path]:
+def state_directories() -> list[Path]:
+    """Return the state directories of this machine that this user can read."""
     try:
         return sorted(filter(_is_in_use, directory.ROOT.iterdir()))
     except OSError:  # there is none, or this user may not use Docker

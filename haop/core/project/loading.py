@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from haop.core.project import command_only_keys, identity, location, placement
+from haop.core.project import command_only_keys, identity, location, placement, private_folder
 from haop.core.project.base import Edit, Project
 from haop.core.project.names import CONFIG, ENV
 from haop.core.state import directory, legacy
@@ -177,6 +177,8 @@ def _with_etcd_configuration(project: Project) -> Project:
 
 def _load_desired(root: Path, *edits: Edit) -> Project:
     project = _read_project(root, identity.state_directory_of(root), root, *edits)
+    if not project.state_directory:  # else `haop join` finds the cluster's own files
+        private_folder.require_present(root)
     _require_recorded_name(project)
     if project.spec.hosts and placement.has_run(project.records):
         former = identity.read_cluster_name(project.applied)

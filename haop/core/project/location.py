@@ -9,7 +9,7 @@ from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 
-from haop.core.project import identity
+from haop.core.project import identity, lost_folders, private_folder
 from haop.core.project.names import CONFIG, ENDPOINT_CLIENT, ENV, STACK
 from haop.core.state import directory
 from haop.core.state.record import DOT_HAOP
@@ -25,7 +25,7 @@ _PROTECTS = re.compile(r"""(?m)^\s*runtime\s*=\s*["']container["']""")  # also i
 
 
 class FolderLost(Refused):
-    """The project folder that an application's Compose files name is missing."""
+    """The project folder of the application's database is missing."""
 
 
 def find(start: Path) -> Path:
@@ -55,6 +55,12 @@ def find(start: Path) -> Path:
         raise FolderLost(
             f"no {CONFIG} in {start}: the folder {lost.name}, which your Compose files name, is missing",
             hint=f"write it again: haop join {shlex.quote(str(lost))}",
+        )
+    if known := [each for each in lost_folders.clusters_of(start) if each.is_protected]:
+        commands = [f"haop join --name {each.name}" for each in known] if len(known) > 1 else ["haop join"]
+        raise FolderLost(
+            f"no {CONFIG} in {start}: the files of {' and '.join(each.name for each in known)} are missing",
+            hint=f"write them again: {'; '.join(commands)}",
         )
     hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
     if _has_compose_file(start):
@@ -110,7 +116,8 @@ def require_own_files(root: Path) -> None:
     """Refuse symbolic links and special files where haop writes: they may lead to other users' files.
 
     Another user may have created the project's folder, for example in a git repository. Files of the servers' user in
-    the nodes' folders are used with that user's rights. `haop.toml` is only read and may be a link.
+    the nodes' folders are used with that user's rights. `haop.toml` is only read and may be a link. `.env` and `.haop`
+    may be links into a private folder.
 
     Raises:
         Refused: names the first such path.
@@ -119,6 +126,7 @@ def require_own_files(root: Path) -> None:
         with suppress(FileNotFoundError, PermissionError):
             mode = path.lstat().st_mode
             is_own_link = path.parent == root / DOT_HAOP and directory.is_record_link(path)
+            is_own_link = is_own_link or (path.parent == root and private_folder.is_link(path))
             if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode) or is_own_link):
                 raise Refused(
                     f"{path} is a symbolic link or a special file; haop does not write to it",

@@ -18,7 +18,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Self
 
-from haop.core.project import Project, actor
+from haop.core.project import Project, actor, private_folder
 from haop.core.state import mirror
 from haop.core.state.record import Entry
 from haop.core.state.records.operations import COMMAND_LOCK
@@ -112,6 +112,7 @@ def hold_project(project: Project, command: str) -> AbstractContextManager[None]
     Raises:
         Refused: another haop command is running on the cluster, or the project's folder is not writable.
     """
+    private_folder.settle(project.root)  # a copied folder must not write into its original's `.haop`
     return COMMAND.held(project, command)
 
 

@@ -46,7 +46,7 @@ OF_ANY_SERVER = {
     "hba-broken", "hba-weak", "interrupted", "long-transaction", "memory-short", "no-primary", "not-applied",
     "not-durable", "not-examined", "not-ignored", "not-in-haop-toml", "other-data", "password-committed",
     "password-differs", "program-missing", "record-damaged", "refuses-haop", "role-hindered", "role-missing",
-    "secrets-readable", "slot-growing", "port-blocked", "transaction-id-age", "up-refused",
+    "secrets-exposed", "secrets-readable", "slot-growing", "port-blocked", "transaction-id-age", "up-refused",
 }  # fmt: skip
 
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
 
+from haop.application import exposed_secrets
 from haop.clients.etcd import client
 from haop.clients.postgres import replication
 from haop.clients.postgres.connection import connected
@@ -39,6 +40,7 @@ def plan(project: Project, facts: Facts) -> tuple[Fix, ...]:
         *_file_modes(project, facts),
         *_gitignore(project, facts),
         *_stack(project, facts),
+        *_exposed_secrets(project, facts),
         *_etcd(project, facts),
         *(_cluster(project, facts) if facts.spec.deployment.manages_nodes else ()),
     )
@@ -79,11 +81,7 @@ def _gitignore(project: Project, facts: Facts) -> Iterator[Fix]:
     git = facts.project.git
     if isinstance(git, Gap) or not git.unignored:
         return
-    lines = [
-        line
-        for line, path in ((ENV, ENV), (DOT_HAOP, f"{DOT_HAOP}/"))
-        if any(u.startswith(path) for u in git.unignored)
-    ]
+    lines = [path for path in (ENV, DOT_HAOP) if any(each.startswith(path) for each in git.unignored)]
 
     def add() -> None:
         path = project.root / ".gitignore"
@@ -105,6 +103,12 @@ def _stack(project: Project, facts: Facts) -> Iterator[Fix]:
 
 def _render(project: Project) -> None:
     render.refresh(Cluster.of(project))
+
+
+def _exposed_secrets(project: Project, facts: Facts) -> Iterator[Fix]:
+    if exposed_secrets.CODE in facts.finding_codes:
+        title = "move haop's passwords and keys out of the application's folder, and leave links"
+        yield Fix(exposed_secrets.CODE, title, lambda: exposed_secrets.repair(project))
 
 
 def _etcd(project: Project, facts: Facts) -> Iterator[Fix]:

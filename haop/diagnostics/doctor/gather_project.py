@@ -193,7 +193,7 @@ def _git(project: Project) -> GitFacts | Gap:
         if not project.repository:
             return GitFacts()
         state = next((p.name for p in sorted(project.dot_haop.glob("*")) if p.is_file()), EVENTS.name)
-        files = ("--", ENV, f"{DOT_HAOP}/{state}")
+        files = ("--", ENV, DOT_HAOP if project.dot_haop.is_symlink() else f"{DOT_HAOP}/{state}")
         tracked = _files(project.root, "--cached", *files)
         return GitFacts(tracked=tracked, unignored=_files(project.root, "--others", "--exclude-standard", *files))
     except (HaopError, OSError) as problem:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from haop.application import compose_project
+from haop.application import compose_project, exposure
 from haop.application.compose_project import ComposeProject
 from haop.backup import folder as repository_folder
 from haop.backup.records import STORED_FILE
@@ -17,12 +17,12 @@ from haop.core.cluster import Cluster, command_lock
 from haop.core.operations import init, up
 from haop.core.operations.apply import save_edits
 from haop.core.operations.status import Assessment
-from haop.core.project import CONFIG, ENV, applied, identity, load_folder, migration
+from haop.core.project import CONFIG, ENV, applied, identity, load_folder, migration, private_folder
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records import replacement
 from haop.errors import HaopError, Refused
 from haop.restore import install, nodes
-from haop.restore.machine import new_cluster, plan
+from haop.restore.machine import new_cluster, plan, secrets
 from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import REPLACED_CONFIG, STORE_RESTORE, StoreRestore
 from haop.restore.machine.stored import StoredProject
@@ -80,6 +80,7 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
     with defer_signals():
         init.create_backup_folder(init.Protection(str(planned.repository)))
         state_file.make_folder(root, mode=0o755)
+        private_folder.settle(root)
         identity.forget_project_folder(root)
         if (root / CONFIG).exists() and not REPLACED_CONFIG.exists(root / DOT_HAOP):
             REPLACED_CONFIG.write(root / DOT_HAOP, (root / CONFIG).read_bytes())
@@ -94,6 +95,9 @@ def write_project(planned: Plan, *, is_production: bool) -> None:
             application.write_record()
         state_file.replace(root / CONFIG, config.encode(), mode=0o644)
         state_file.replace(root / ENV, env, mode=0o600)
+        private_folder.settle(root)
+    if application and application.found.stand_in:
+        secrets.of_unknown_application(root, stored)
 
 
 def run(
@@ -114,6 +118,8 @@ def run(
     assert begun
     if begun.url != stored.access.url:
         raise Refused(f"{root} is being restored from {begun.url}", hint="name that store, or use another folder")
+    if cluster.deployment.in_containers:
+        secrets.of_written_project(root, stored, exposure.compose_of(cluster.project))
     with (
         command_lock.held(cluster.project, cluster.engine, "restore", replacing=True),
         on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"),

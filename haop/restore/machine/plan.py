@@ -14,7 +14,7 @@ from haop.backup.config import Archive, archive_with_files
 from haop.backup.repository import local_time
 from haop.core.operations import init, other_machine
 from haop.core.operations.other_machine import parse_spec
-from haop.core.project import CONFIG, ENV, STACK, Edit, env_file, identity, loading, location, toml_text
+from haop.core.project import CONFIG, ENV, STACK, Edit, env_file, identity, loading, location, private_folder, toml_text
 from haop.core.project.names import ID_KEY
 from haop.core.runtimes.compose import applied_volume
 from haop.core.state.record import DOT_HAOP
@@ -26,6 +26,7 @@ from haop.model.hint import Hint
 from haop.restore.machine import application, machine, new_cluster
 from haop.restore.machine.application import Application
 from haop.restore.machine.records import STORE_RESTORE
+from haop.restore.machine.secrets import plan_lines
 from haop.restore.machine.stored import StoredProject
 from haop.restore.request import MachineRequest
 
@@ -74,6 +75,8 @@ class Plan:
             yield f"start the service {service} of {file}, but not the application; the data go into {found.volume}"
         if spec.container:
             yield f"if {spec.container} has data here already, they are moved into another volume"
+        if application.folder_name(self.stored):
+            yield from plan_lines(self.root)
         yield from self.changes
 
 
@@ -199,7 +202,8 @@ def _require_free(root: Path, *, is_stored: bool) -> None:
     is_checkout = is_stored and (root / CONFIG).exists()
     names = (ENV, DOT_HAOP) if is_checkout else (ENV, DOT_HAOP, CONFIG, STACK)
     is_half_written = STORE_RESTORE.exists(root / DOT_HAOP) and not (root / ENV).exists()
-    if any(os.path.lexists(root / name) for name in names) and not is_half_written:
+    lost = private_folder.NAMES if private_folder.is_missing(root) else ()  # in a copy of the lost machine's folder
+    if any(os.path.lexists(root / name) for name in names if name not in lost) and not is_half_written:
         raise _taken_error(root)
     location.require_trusted_destination(root)
 

@@ -14,11 +14,12 @@ from haop.backup.files.choice import moment
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application, deployed_override
 from haop.core.cluster import Cluster
+from haop.core.project import private_folder
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
 from haop.model.text import abridged_list
-from haop.restore.machine import compose_files, plan, version
+from haop.restore.machine import compose_files, plan, secrets, version
 from haop.restore.machine.files import FileRestore
 from haop.restore.machine.plan import Plan
 from haop.restore.machine.records import STORE_RESTORE, StoreRestore
@@ -38,6 +39,8 @@ def prepare(
     """Restore the files and the images, and return the project's plan, fitted to the restored Compose files."""
     stored = files.stored
     with on_interrupt(operator.caution, lambda: "the restore is not complete; to go on, repeat this command"):
+        if private_folder.is_missing(planned.root):
+            private_folder.unlink(planned.root)
         others = _restore_files(files, planned, operator)
         try:
             fitted = plan.make(_as_deployed(planned, stored.manifest), start, planned.root, request, has_files=True)
@@ -48,6 +51,9 @@ def prepare(
             raise HaopError(message, hint=error.hint) from error
         operator.tell(each for each in fitted.changes if each not in planned.changes)
         doubts = [*_differences(files, fitted, others)]
+        secrets.before_builds(
+            planned.root, planned.stored, fitted.application.found.project if fitted.application else None
+        )
         if fitted.application and not (found := fitted.application.found).stand_in:
             try:
                 with compose_files.users_own(found.project, stored.manifest.database) as project:

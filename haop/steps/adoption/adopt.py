@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.addons.endpoint.config import PrimaryEndpoint
-from haop.application import adoption_record, compose_project, database_image, override_file, override_refresh
+from haop.application import adoption_record, compose_project, database_image, exposure, override_file, override_refresh
 from haop.application.adoption_record import AdoptionRecord
 from haop.clients.docker.containers import Containers
 from haop.clients.postgres.connection import query
@@ -22,7 +22,7 @@ from haop.core.cluster import Cluster, row_counters
 from haop.core.operations import placement, status, up
 from haop.core.operations.apply import apply
 from haop.core.operations.init import write_project
-from haop.core.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration
+from haop.core.project import CONFIG, ENV, STACK, guard_hold, identity, load, locks, migration, private_folder
 from haop.core.project.audit import audited
 from haop.core.project.placement import PlacementFailed
 from haop.core.runtimes.compose.preflight import PullFailed, check_settings
@@ -226,6 +226,7 @@ def _create_project(folder: Path, adoption: AdoptionPlan) -> AdoptionRecord:
             (folder / name).unlink(missing_ok=True)
     record = adoption.first_record().save(folder)  # before haop.toml, which makes the folder a project
     write_project(folder, plan.project_files(adoption), adoption.protection)
+    exposure.carry_out(folder, adoption.secrets)
     return record
 
 
@@ -309,6 +310,7 @@ def remove_resources(cluster: Cluster, record: AdoptionRecord) -> None:
 
 
 def _remove_files(folder: Path) -> None:
+    private_folder.delete(folder)
     for name in (STACK, DOT_HAOP):
         shutil.rmtree(folder / name, ignore_errors=True)
     for name in (CONFIG, ENV, f"{ENV}.example"):

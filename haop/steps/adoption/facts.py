@@ -7,6 +7,7 @@ from typing import Any, Self
 
 from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRecord, Dump, Mount
 from haop.application.compose_project import ComposeProject
+from haop.application.exposure import Move
 from haop.application.override import Override
 from haop.core.operations.init import Protection
 from haop.model.config.spec import ClusterSpec
@@ -226,6 +227,7 @@ class AdoptionPlan:
     start: str | None = None  # the command of its `OverridePlacement`
     protection: Protection = field(default_factory=Protection)
     was_protected: bool = False
+    secrets: Move | None = None  # None: they stay where they are
 
     @property
     def undo(self) -> tuple[str, ...]:

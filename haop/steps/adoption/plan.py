@@ -12,7 +12,15 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from haop.application import adoption_record, compose_project, database_image, gitignore, logins, start_command
+from haop.application import (
+    adoption_record,
+    compose_project,
+    database_image,
+    exposure,
+    gitignore,
+    logins,
+    start_command,
+)
 from haop.application.adoption_record import AdoptionRecord, Dump
 from haop.clients.docker.compose import check_version
 from haop.clients.docker.containers import Containers
@@ -136,7 +144,9 @@ def plan(
         if old.needs_dump
         else None,
     )
-    adoption = memory.with_warning(rules.build_plan(old, server, choices, database, known), reference)
+    adoption = memory.with_warning(
+        _with_secrets_outside(rules.build_plan(old, server, choices, database, known), folder), reference
+    )
     if in_place:
         adoption = _with_override(adoption, server, config, folder, options)
     if not options.additions:
@@ -186,6 +196,19 @@ def _with_override(
     )
     remarks = (*chosen.remarks, *adoption.remarks)
     return replace(adoption, override=chosen.override, start=chosen.command, remarks=remarks)
+
+
+def _with_secrets_outside(adoption: AdoptionPlan, folder: Path) -> AdoptionPlan:
+    if not (move := exposure.plan_for(folder, adoption.container.project)):
+        return adoption
+    note = Remark(
+        code="secrets-folder",
+        message=f"haop keeps its passwords and keys {move.summary}",
+        hint=f"{folder.name}/.env and {folder.name}/.haop are links; a copy for another machine must follow them",
+    )
+    return replace(
+        adoption, secrets=move, remarks=(*(each for each in adoption.remarks if each.code != note.code), note)
+    )
 
 
 def _require_local_files(old: OldContainer) -> None:

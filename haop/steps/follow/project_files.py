@@ -6,11 +6,13 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from haop.application import exposure
+from haop.application.adoption_record import AdoptionRecord
 from haop.application.records import STOPPED_APPLICATION, StoppedContainers
 from haop.backup.config import Archive
 from haop.core.operations import sizing
 from haop.core.operations.other_machine import has_files, parse_spec, with_free_ports
-from haop.core.project import CONFIG, ENV, STACK, applied, env_file, identity, records_of, toml_text
+from haop.core.project import CONFIG, ENV, STACK, applied, env_file, identity, private_folder, records_of, toml_text
 from haop.core.state.record import DOT_HAOP
 from haop.core.state.records import pairing
 from haop.core.state.records.pairing import Pairing
@@ -72,6 +74,7 @@ def write(offer: Offer, site: FollowerSite, text: str, paired: Pairing) -> None:
     stopped = STOPPED_APPLICATION.read_if_intact(records_of(root))  # the containers outlast a deleted cluster
     identity.forget_project_folder(root)
     originals = {name: (root / name).read_bytes() for name in (CONFIG, ENV) if (root / name).exists()}
+    private_folder.unlink(root)
     for name in (CONFIG, ENV):
         (root / name).unlink(missing_ok=True)
     for name in (STACK, DOT_HAOP):  # copies of what haop has generated on the other machine
@@ -87,4 +90,8 @@ def write(offer: Offer, site: FollowerSite, text: str, paired: Pairing) -> None:
     pairing.write(root / DOT_HAOP, paired)
     if site.copy:
         site.copy.write(root, parse_spec(text))
+    if parse_spec(text).deployment.in_containers:
+        adoption = AdoptionRecord.read(root)
+        compose = adoption.override.project if adoption and adoption.override else None
+        exposure.carry_out(root, exposure.plan_for(root, compose))
     applied.restore_missing_files(root, {CONFIG: text.encode()})

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial, reduce
 from pathlib import Path
 
+from haop.application import exposure
 from haop.backup.config import Archive
 from haop.clients.docker.containers import Containers
 from haop.core.cluster import Cluster
@@ -46,6 +47,8 @@ def create(old: Cluster, folder: Path, options: InitOptions) -> Successor:
     if not (old.project.authority / "ca.key").exists() and old.runtime.tls:
         applied.restore_missing_files(old.project.root, old.runtime.applied_files(), only=applied.TLS)
     new = _load_or_write(old, folder, options, written_to=folder)
+    if compose := exposure.compose_of(old.project):
+        exposure.carry_out(folder, exposure.plan_for(folder, compose))
     state_file.make_folder(tls := new.project.tls)
     for name in _CA_FILES:
         if not (tls / name).exists():

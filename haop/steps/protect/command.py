@@ -7,7 +7,7 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
-from haop.application import gitignore
+from haop.application import exposure, gitignore
 from haop.backup import commands, folder, post_restore
 from haop.backup.config import Archive, Offsite
 from haop.backup.layout import SWITCHING
@@ -20,7 +20,19 @@ from haop.core.cluster import Cluster
 from haop.core.operations import down, init, status, up
 from haop.core.operations.apply import apply
 from haop.core.operations.init import Protection
-from haop.core.project import CONFIG, ENV, STACK, Edit, Secrets, load, locks, migration, rendering, toml_text
+from haop.core.project import (
+    CONFIG,
+    ENV,
+    STACK,
+    Edit,
+    Secrets,
+    load,
+    locks,
+    migration,
+    private_folder,
+    rendering,
+    toml_text,
+)
 from haop.core.project.audit import audited, record
 from haop.core.state.record import DOT_HAOP
 from haop.errors import HaopError, Refused
@@ -53,6 +65,7 @@ def project_files(plan: Plan, protection: Protection) -> dict[str, str]:
 def protect(plan: Plan, protection: Protection, progress: Progress) -> tuple[Cluster, status.Assessment]:
     """Write the project, start its services, and take the first backup. If the start fails, nothing is left."""
     cluster = Cluster.of(init.write_project(plan.root, project_files(plan, protection), protection))
+    exposure.carry_out(plan.root, plan.secrets)
     migration.migrate_if_needed(cluster.project)
     with locks.hold_project(cluster.project, "protect"):
         try:
@@ -190,6 +203,7 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
         return [*left, f"{CONFIG} and {ENV} in {root}, with any OFFSITE_PASSWORD"]
     if keys := chosen_passwords(cluster.secrets.values):
         return [*left, f"{CONFIG} and {ENV} in {root}: haop adopt has set {' and '.join(keys)} in the database"]
+    private_folder.delete(root)
     for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME):
         (root / name).unlink(missing_ok=True)
     with suppress(OSError):  # it has files of the user
@@ -198,8 +212,8 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
 
 
 def _empty_except(parent: Path, kept: list[Path]) -> None:
-    """Delete a folder, or all its other entries if some are kept."""
-    for path in {*parent.iterdir()} - {*kept} if kept else {parent}:
+    """Delete a folder; or all its other entries, if some are kept or the folder is a link."""
+    for path in {*parent.glob("*")} - {*kept} if kept or parent.is_symlink() else {parent}:
         shutil.rmtree(path, ignore_errors=True)
         with suppress(OSError):
             path.unlink()

@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from haop.application import exposure
 from haop.application.adoption_record import Account, AdoptionRecord
 from haop.backup import folder
 from haop.backup.config import Archive
@@ -22,7 +23,19 @@ from haop.core.cluster import Cluster
 from haop.core.operations import down
 from haop.core.operations.init import Protection
 from haop.core.operations.status import Assessment
-from haop.core.project import CONFIG, ENV, STACK, Project, applied, load, load_folder, location, locks, unfinished
+from haop.core.project import (
+    CONFIG,
+    ENV,
+    STACK,
+    Project,
+    applied,
+    load,
+    load_folder,
+    location,
+    locks,
+    private_folder,
+    unfinished,
+)
 from haop.core.project.audit import record as record_event
 from haop.core.state import declarations
 from haop.core.state.record import DOT_HAOP, Deleted
@@ -165,6 +178,7 @@ def _become_cluster(cluster: Cluster, adoption: AdoptionPlan, progress: Progress
         applied.delete(project)
         record = adoption.first_record().save(project.root)
         _write(project.root, files)
+        exposure.carry_out(project.root, adoption.secrets)
     return record
 
 
@@ -256,11 +270,14 @@ def plan_return(undone: Undone, found: OldContainer, database: str | None) -> tu
     return replace(planned, roles=roles), conversion.for_container(former, undone.record, planned.spec)
 
 
-def go_on(undone: Undone, files: Mapping[str, str], progress: Progress) -> tuple[Cluster, Assessment]:
+def go_on(
+    undone: Undone, planned: plan.Plan, files: Mapping[str, str], progress: Progress
+) -> tuple[Cluster, Assessment]:
     """Turn the folder of an undone cluster into the project of the protected container, and start its services."""
     with defer_signals():
         _write(undone.project.root, files)
         ADOPTION.remove(undone.project.root.rename(undone.root) / DOT_HAOP)
+        exposure.carry_out(undone.root, planned.secrets)
     with locks.hold_project(project := load(undone.root), "protect"):
         record_event(project, "protect", undone.record.container, node=NODE)
         return command.resume(Cluster.of(project), progress)
@@ -268,6 +285,7 @@ def go_on(undone: Undone, files: Mapping[str, str], progress: Progress) -> tuple
 
 def _write(root: Path, files: Mapping[str, str]) -> None:
     """Replace the project's files, and delete what only the stopped stack has needed."""
+    private_folder.settle(root)
     for occasion in (Deleted.WITH_DATA, Deleted.WITH_ALL_DATA):
         declarations.delete(root / DOT_HAOP, occasion)
     for entry in (SECRETS_FOLDER, TLS_FOLDER):

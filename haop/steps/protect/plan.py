@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from haop.application import compose_project
+from haop.application import compose_project, exposure
 from haop.application.adoption_record import AdoptedVolume
 from haop.backup import folder as repository_folder
 from haop.backup.files.mounts import Application
@@ -51,6 +51,7 @@ class Plan:
     has_roles: bool  # of haop, as from a project whose folder is lost
     mounts_without_backup: tuple[str, ...]
     roles: tuple[str, str] = _ROLES
+    secrets: exposure.Move | None = None  # None: they stay in the project folder
 
     @property
     def application(self) -> Application | None:
@@ -147,7 +148,7 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
     if helpers.labelled(containers, f"com.docker.compose.project={name}"):
         raise Refused(
             f"there already is a Compose project named {name}",
-            hint=f"choose another name: --name; if its folder is lost: haop join {name} --name {name}",
+            hint=f"if its folder is lost: haop join {name} --name {name}; else choose another name: --name",
         )
     inside = ContainerClient(containers, found.id)
     try:
@@ -174,6 +175,7 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         facts=facts,
         has_roles=has_roles,
         mounts_without_backup=inside.docker.mounts_without_backup(found, server),
+        secrets=exposure.plan_for(root, found.project),
     )
 
 

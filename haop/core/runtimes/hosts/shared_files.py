@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
-from haop.core.project import ENV, Project, applied, shared_configuration
+from haop.core.project import ENV, Project, applied, private_folder, shared_configuration
 from haop.core.runtimes.hosts.stack import FILES, HostStack, packed
 from haop.core.state.records.configuration import CERTIFICATE, PRIVATE_KEY, TLS_FOLDER
 from haop.core.state.records.runtimes import SHARED_FILES, SharedFiles
@@ -59,8 +59,9 @@ def write(project: Project, shared: SharedFiles) -> None:
     paths = {project.root / name: content for name, content in shared.files.items()}
     if other := next((path for path, text in paths.items() if path.exists() and path.read_text() != text), None):
         raise Refused(f"{other} exists, and is not that of this cluster", hint="move it away")
+    private_folder.settle(project.root)
     for path, content in sorted(paths.items(), key=lambda entry: entry[0].name == ENV):
-        state_file.replace(path, content, mode=0o600)
+        state_file.replace(path.resolve(), content, mode=0o600)
     _remember(project, shared)
 
 

@@ -98,7 +98,7 @@ def not_ignored(facts: Facts) -> Results:
         yield facts.project.git
         return
     for path in facts.project.git.unignored:
-        yield warning(f"git does not ignore {path}", hint=f"add .env and .haop/ to {facts.path('.gitignore')}")
+        yield warning(f"git does not ignore {path}", hint=f"add .env and .haop to {facts.path('.gitignore')}")
 
 
 @_check("stack-edited")

@@ -1,0 +1,55 @@
+"""The finding `secrets-exposed` of an existing project, and its repair by `haop doctor --fix`."""
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from haop.application import exposure, recovery_copies
+from haop.application.exposure import VisibleFolder
+from haop.core.project import ENV, Project, env_file, guard_hold, private_folder
+from haop.errors import BadConfiguration, Refused
+from haop.model.finding import Finding, Severity
+
+CODE = "secrets-exposed"
+
+
+def findings(project: Project) -> Iterator[Finding]:
+    """Yield a note if a build context or a mount has the project's secrets, or a copy of its recovery file."""
+    visible, copies = _examine(project)
+    files = [*filter(os.path.exists, exposure.secret_paths(project.root)), *copies]
+    if cause := exposure.showing(visible, files):
+        names = (os.path.relpath(each, project.root.parent) for each in files if exposure.showing([cause], [each]))
+        yield Finding(
+            code="secrets-exposed",
+            severity=Severity.INFO,
+            message=f"haop's passwords and keys are in {cause.name}: {', '.join(names)}",
+            hint="move them out, with no restart: haop doctor --fix; if an image with them has left this machine, "
+            f"replace haop's passwords, the store's keys and the certificates: haop explain {CODE}",
+        )
+
+
+def repair(project: Project) -> None:
+    """Move the secrets, and the copies of the recovery file, out of the application's sight.
+
+    Raises:
+        Refused: there is no place for them, or the guard uses `.haop` and that would have to be copied.
+    """
+    visible, copies = _examine(project)
+    if move := exposure.plan(project.root, visible):
+        nearest = next(filter(os.path.exists, (move.parent, *move.parent.parents)))
+        is_in_use = project.records == project.dot_haop and not guard_hold.down_since(project)
+        if is_in_use and nearest.stat().st_dev != project.dot_haop.stat().st_dev:
+            raise Refused(
+                f"the guard uses {project.dot_haop}, and {move.parent} is on another file system; set XDG_STATE_HOME "
+                "to a folder of yours on the same one, or run haop down first"
+            )
+        private_folder.move(project.root, move.parent)
+    recovery_copies.move_out(copies, visible)
+
+
+def _examine(project: Project) -> tuple[list[VisibleFolder], list[Path]]:
+    visible, password = exposure.visible_folders(project.root.parent, exposure.compose_of(project)), None
+    with suppress(BadConfiguration):  # another finding reports a missing .env
+        password = env_file.values(project.text(ENV)).get(recovery_copies.PASSWORD)
+    return visible, recovery_copies.beside(project.root, visible, password)

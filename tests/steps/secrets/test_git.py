@@ -1,0 +1,53 @@
+"""git takes only the settings of a protected stack, and `haop join` gives each checkout the rest."""
+
+import re
+import shutil
+
+import pytest
+
+from tests.steps.protect.stack import plain, protected
+
+pytestmark = pytest.mark.timeout(900)
+
+
+@pytest.fixture(scope="module")
+def stack():
+    """One of two protected stacks: with only one, `haop join` would not have to choose."""
+    with protected(), plain() as made:
+        made.run("git", "init")
+        commit(made, "installed")
+        made.protect()
+        yield made
+
+
+def commit(stack, tag):
+    stack.run("git", "add", "--all")
+    stack.run("git", "-c", "user.name=Owner", "-c", "user.email=owner@example.invalid", "commit", "--message", tag)
+    stack.run("git", "tag", tag)
+
+
+def assert_join_leads_out(stack, folder):
+    for command in (["status"], ["up"], ["protect", "db", "--backup", str(stack.repository), "--yes"]):
+        said = stack.haop("-C", str(folder), *command, code=None)
+        assert re.search(r"haop \w+", said.partition("hint:")[2])[0] == "haop join", said
+    stack.haop("-C", str(folder), "join")
+    assert (folder / stack.project.name / ".env").is_file()
+    stack.haop("-C", str(folder), "up")
+
+
+def test_each_checkout_gets_the_files_back_with_haop_join(stack):
+    stack.run("git", "clean", "-fdx")
+    assert_join_leads_out(stack, stack.folder)
+
+    commit(stack, "protected")
+    taken = stack.run("git", "ls-files", stack.project.name).stdout.split()
+    assert taken == [f"{stack.project.name}/{name}" for name in (".env.example", "haop.toml")]
+    stack.run("git", "clean", "-fdx")
+    assert_join_leads_out(stack, stack.folder)
+
+    for tag in ("installed", "protected"):
+        release = stack.folder.with_name(f"release-{tag}")
+        stack.run("git", "clone", "--branch", tag, ".", str(release))
+        (release / ".env").write_text(f"COMPOSE_PROJECT_NAME={stack.name}\n")
+        assert_join_leads_out(stack, release)
+        shutil.rmtree(release)
