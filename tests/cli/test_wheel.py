@@ -1,5 +1,6 @@
 """The built wheel, and an install from a git URL, work in a clean virtual environment, like the checkout."""
 
+import io
 import os
 import shutil
 import subprocess
@@ -12,6 +13,7 @@ import pytest
 
 from haop import __version__
 from haop.clients.postgres.binaries import installation
+from haop.system import package
 from tests import support, terminal
 from tests.cli import test_readme as readme
 
@@ -49,6 +51,8 @@ def test_wheel_contains_templates_and_compose(wheel: Path) -> None:
             if path.is_file() and "__pycache__" not in path.parts and path.suffix != ".pyc":
                 name = str(path.relative_to(CHECKOUT))
                 assert (name if kept == "haop" else f"haop/{name}") in inside
+    in_containers = zipfile.ZipFile(io.BytesIO(package.archive())).namelist()
+    assert {"haop/follow/link.py", "haop/project/certificates.py"} <= {*in_containers} <= inside
     assert not [name for name in inside if name.startswith(("tests/", "templates/", "compose/", "benchmarks/"))]
 
 

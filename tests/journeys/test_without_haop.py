@@ -84,7 +84,7 @@ class Owner(Shell):
     cluster_id = ""
 
     def install_haop(self):
-        for name in ("haop", "templates", "compose"):
+        for name in ("haop", "templates", "compose", "compatibility"):
             shutil.copytree(ROOT / name, self.folder / "installed" / name)
 
     def haop(self, *words):

@@ -358,27 +358,3 @@ def test_production_is_restored_from_a_store_shared_with_a_rehearsal():
         write(CURRENT, project, 21, 30)
         assert rows(project) == [*range(1, 31)]
         assert " has 30 rows" in CURRENT.run(project, "restore", "--table", "ledger", "--latest").out
-
-
-@pytest.mark.runtimes("local", "compose")
-def test_a_guard_process_fails_over_and_rejoins_after_pip_has_replaced_its_files(runtime):
-    with released(LAST) as old, project_of(old, runtime) as project:
-        config = project / "haop.toml"
-        config.write_text(config.read_text().replace("service = true", "service = false"))
-        start(old, project)
-        write(old, project, 1, 3)
-        await_watching(cluster := Cluster.of(load(project)))
-        assert not cluster.project.spec.guard_is_service
-        for name in ("haop", "templates", "compose"):
-            shutil.rmtree(old.root / name)
-            shutil.copytree(CURRENT.root / name, old.root / name)
-
-        cluster.runtime.kill(primary := support.primary_of(cluster))
-        wait_until(
-            lambda: [node.name for node in cluster.engine.observe().standbys] == [primary],
-            deadline=120,
-            pause=1,
-            waiting_for="the old guard's failover and rejoin",
-        )
-        assert rows(project) == [1, 2, 3]
-        assert "Traceback" not in process.log(cluster.project).read_text()

@@ -1,12 +1,15 @@
 """The released versions of haop, taken from git's history, and this checkout: each can run commands."""
 
+import io
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import sysconfig
 import venv
+import zipfile
 from collections.abc import Iterator, Sequence
 from contextlib import chdir, contextmanager
 from dataclasses import dataclass
@@ -18,6 +21,7 @@ from typer.testing import CliRunner
 from haop.cli.app import app
 from haop.core.cluster import Cluster
 from haop.core.project import load, load_folder
+from haop.system import package
 from tests import checkout, support
 from tests.conftest import REQUIRED
 from tests.findings import backup_disk
@@ -63,6 +67,12 @@ class Version:
         assert done.returncode == 0, done.stdout + done.stderr
         return json.loads(done.stdout)
 
+    def upgrade_in_place(self) -> None:
+        """Replace this version's files with those of this checkout, as pip does, under the processes that run them."""
+        for name in ("haop", "templates", "compose"):
+            shutil.rmtree(self.root / name)
+        zipfile.ZipFile(io.BytesIO(package.archive(is_compressed=False))).extractall(self.root)  # laid out as the wheel
+
     def _python(self, *arguments: str, cwd: Path, stdin: str = "") -> subprocess.CompletedProcess:
         environment = {**os.environ, "PYTHONPATH": str(self.root)}  # an inherited one could name another haop
         environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or each command of a release would compile it again
@@ -107,7 +117,10 @@ def released(commit: str) -> Iterator[Version]:
         venv.create(environment, symlinks=True)
         (packages,) = environment.glob("lib/python*/site-packages")
         (packages / "release.pth").write_text(f"{root}\n{sysconfig.get_path('purelib')}\n")
-        yield Version(commit, root, str(environment / "bin" / "python"))
+        python = environment / "bin" / "python"
+        python.with_name("haop").write_text(f'#!/bin/sh\nexec {python} -P -m haop "$@"\n')  # a follower runs it by ssh
+        python.with_name("haop").chmod(0o755)
+        yield Version(commit, root, str(python))
 
 
 def append(path: Path, text: str) -> None:

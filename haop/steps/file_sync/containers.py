@@ -158,7 +158,7 @@ def _start(project: Project, docker: Containers, task: SyncTask, version: str) -
     worker = file_workers.Worker(
         name=sync_status.container_name(project.spec.name),
         image=image()["image"],
-        argv=("python3", "-PBu", "-m", "haop.steps.follow.application.receiver"),
+        argv=("python3", "-PBu", "-m", "haop.steps.file_sync.receiver"),
         capabilities=_CAPABILITIES,
         network="bridge",
         writable={**mounted, store: STORE, link: f"{RECORDS}/{LINK_FOLDER.name}"},

@@ -156,3 +156,7 @@ def main() -> None:
     records, task = Path(RECORDS), Path(STORE, TASK)
     if task.exists() and (certificate := _source_certificate(records)):
         Receiver(converted(json.loads(task.read_bytes()), SyncTask), records, Store(Path(STORE))).run(certificate)
+
+
+if __name__ == "__main__":
+    main()

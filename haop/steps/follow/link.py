@@ -1,4 +1,4 @@
-"""The service `link`: `python -m haop.steps.follow.link`.
+"""The service `link`: `python -m haop.follow.link`, which is in `compatibility/`.
 
 It has three ports. The published one takes requests of the other machine, and passes its node's sessions to the
 primary. On a follower the second one takes these sessions. The third one tells a node in which role it may start.
@@ -222,7 +222,3 @@ def main() -> None:
     first = pairing.read(records)
     assert first
     asyncio.run(Link(records, Path("/run/secrets"), Endpoint(host, int(port)) if host else None, first).run())
-
-
-if __name__ == "__main__":
-    main()
