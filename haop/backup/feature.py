@@ -23,6 +23,7 @@ from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
+from haop.model.restore_limits import RestoreLimits
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
@@ -167,6 +168,16 @@ class BackupFeature(Feature):
                 yield from (
                     _with_repository_named(spec, name, each) for each in _findings(cluster, status, name, archive)
                 )
+
+    def restorable(self, cluster: Cluster) -> RestoreLimits | None:
+        """Return up to when the database can be restored. A service that has not answered is not asked again."""
+        sidecars = cluster.project.spec.sidecars
+        if not archives(sidecars):
+            return None
+        from haop.backup import limits, repository  # noqa: PLC0415 - see above
+
+        reports = [repository.parse_health(each.splitlines()) for each in (cluster.backup_answers or {}).values()]
+        return limits.restorable(reports, SYSTEM_CLOCK.now(), has_store=Offsite.name in sidecars)
 
 
 def _with_repository_named(spec: ClusterSpec, name: str, finding: Finding) -> Finding:

@@ -19,8 +19,9 @@ from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health, short_image
+from haop.model.restore_limits import UNKNOWN_LIMIT, Reach, RestoreLimit, RestoreLimits
 from haop.model.server import Role, format_version
-from haop.model.service import State
+from haop.model.service import ServiceState, State
 from haop.model.status import NodeStatus, Reachable
 from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 
@@ -38,15 +39,18 @@ NODE_COLOURS = (
     "white",
 )
 _OF_A_STOP = {"no-primary", "unreachable", "addon-down"}
+_NOTHING_YET = "no backup of this machine yet"  # a store may have those of a lost one
 _CONTACT_SECONDS = 6  # the machines exchange reports every 2 s
 
 
 def status(spec: ClusterSpec, assessment: Assessment) -> RenderableType:
-    """Return the cluster line, the table of nodes, the sidecars, the findings with the worst first."""
-    sidecars = _sidecars(spec, assessment)
+    """Return the cluster line, the table of nodes, the sidecars, the findings with the worst first.
+
+    The status of a protected container begins with what can be restored.
+    """
     findings = sorted(_shown(spec, assessment), key=lambda finding: list(Severity).index(finding.severity))
-    head = _cluster_line(spec, assessment), (_nodes if spec.managed_nodes else _container_line)(spec, assessment)
-    return Group(*head, *_other_machine(assessment.contact), *sidecars, *map(finding_text, findings))
+    lines = _cluster_lines(spec, assessment) if spec.managed_nodes else _protection_lines(spec, assessment)
+    return Group(*lines, *map(finding_text, findings))
 
 
 def finding_text(finding: Finding) -> Text:
@@ -82,10 +86,65 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
         ],
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
         **({"container": asdict(spec.container)} if spec.container else {}),
+        **({"restorable": restorable_document(assessment.restorable)} if spec.container else {}),
         **({"follow": _contact_document(assessment.contact)} if assessment.contact else {}),
         **({"files_backed_up_at": at.isoformat()} if (at := assessment.files_backed_up_at) else {}),
         "findings": findings_document(assessment.findings),
     }
+
+
+def restorable_document(restorable: RestoreLimits | None) -> dict[str, Any] | None:
+    """Return up to when the database can be restored as JSON, the same in status and list."""
+
+    def document(limit: RestoreLimit | None) -> dict[str, Any] | None:
+        return {"reach": str(limit.reach), "until": limit.until and limit.until.isoformat()} if limit else None
+
+    return {"here": document(restorable.here), "offsite": document(restorable.offsite)} if restorable else None
+
+
+def _cluster_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[RenderableType]:
+    yield _cluster_line(spec, assessment)
+    yield _nodes(spec, assessment)
+    yield from _other_machine(assessment.contact)
+    yield from _sidecars(spec, assessment)
+
+
+def _protection_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
+    yield Text("can be restored:", "bold")
+    restorable, now = assessment.restorable or RestoreLimits(UNKNOWN_LIMIT, None), assessment.status.at
+    rows = {
+        "here": _limit(restorable.here, now, "haop backup list"),
+        "from the store": _limit(restorable.offsite, now, "haop backup list --offsite")
+        if restorable.offsite
+        else Text("nothing: there is no offsite store"),
+        "files": Text(_files(spec, assessment)),
+    }
+    yield from (Text.assemble(f"  {place:15} ", text) for place, text in rows.items())
+    yield _cluster_line(spec, assessment)
+    yield _container_line(spec, assessment)
+    services = assessment.sidecars
+    if working := [name for name, service in services.items() if _works(service) and not _port(spec, name)]:
+        yield Text.assemble((f"{', '.join(working)} ", "bold"), ("running", "green"))
+    yield from (_sidecar_line(spec, name, service) for name, service in services.items() if name not in working)
+
+
+def _limit(limit: RestoreLimit, now: datetime, listing: str) -> Text:
+    if limit.until:
+        return Text(f"up to {_time_and_age(limit.until, now)}")
+    if limit.reach is Reach.NOTHING:
+        return Text(_NOTHING_YET, "red")
+    return Text(f"{'only up to a gap' if limit.reach is Reach.GAP else 'unknown'}; see: {listing}", "red")
+
+
+def _files(spec: ClusterSpec, assessment: Assessment) -> str:
+    if not archive_with_files(spec.sidecars):
+        return "nothing: they are not backed up"
+    at = assessment.files_backed_up_at
+    return f"as of {_time_and_age(at, assessment.status.at)}" if at else _NOTHING_YET
+
+
+def _time_and_age(at: datetime, now: datetime) -> str:
+    return f"{at.astimezone().isoformat(' ', 'seconds')}, {elapsed(at, now)} ago"
 
 
 def _shown(spec: ClusterSpec, assessment: Assessment) -> Iterable[Finding]:
@@ -175,12 +234,7 @@ def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     for name, service in assessment.sidecars.items():
         if spec.follows and name in spec.application.sidecars:  # a promotion starts it
             continue
-        port = _port(spec, name)
-        where = (
-            f" on {'port ' if name == LINK else '127.0.0.1:'}{port}" if port and service.state is State.RUNNING else ""
-        )
-        style = "green" if service.state is State.RUNNING and not service.remark else "red"
-        yield Text.assemble((f"{name} ", "bold"), (str(service.state), style), where)
+        yield _sidecar_line(spec, name, service)
     if archive_with_files(spec.sidecars):
         at = assessment.files_backed_up_at
         yield Text.assemble(
@@ -190,6 +244,16 @@ def _sidecars(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
     services = {node.name: node.service for node in assessment.status.nodes} | dict(assessment.sidecars)
     if images := dict.fromkeys(short_image(service.image) for service in services.values() if service.image):
         yield Text(f"images: {' · '.join(images)}", "dim")
+
+
+def _sidecar_line(spec: ClusterSpec, name: str, service: ServiceState) -> Text:
+    port = _port(spec, name)
+    where = f" on {'port ' if name == LINK else '127.0.0.1:'}{port}" if port and service.state is State.RUNNING else ""
+    return Text.assemble((f"{name} ", "bold"), (str(service.state), "green" if _works(service) else "red"), where)
+
+
+def _works(service: ServiceState) -> bool:
+    return service.state is State.RUNNING and not service.remark
 
 
 def _port(spec: ClusterSpec, name: str) -> int:

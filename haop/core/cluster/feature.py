@@ -16,6 +16,7 @@ from haop.core.state.records.replacement import Replacement, Task
 from haop.features import OF_ANY_SERVER, feature_modules
 from haop.model.config.deployment import Deployment
 from haop.model.finding import Finding
+from haop.model.restore_limits import RestoreLimits
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
 
@@ -133,6 +134,10 @@ class Feature:
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterable[Finding]:
         """Return the feature's findings for `haop status`."""
         return ()
+
+    def restorable(self, cluster: Cluster) -> RestoreLimits | None:
+        """Return up to when the database can be restored, from the answers that `findings` has got."""
+        return None
 
     def files_backed_up_at(self, cluster: Cluster) -> datetime | None:
         """Return the time of the newest backup of the application's files, for `haop status`."""

@@ -33,6 +33,7 @@ from haop.model.catalogue import inhibition
 from haop.model.docker_resource import DockerResource
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
+from haop.model.restore_limits import RestoreLimits
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
 from haop.system.waiting import in_background
@@ -53,6 +54,7 @@ class Assessment:
     sidecars: Mapping[str, ServiceState]
     contact: Contact | None = None  # with the other machine
     files_backed_up_at: datetime | None = None
+    restorable: RestoreLimits | None = None  # None: there are no backups
     # Of a command that has replaced the data:
     warnings: tuple[str, ...] = ()
     refused_writes: tuple[Finding, ...] = ()  # also among the findings
@@ -64,6 +66,8 @@ def observe(cluster: Cluster) -> Assessment:
     Raises:
         HaopError: nothing can be seen: the runtime does not answer, nor does any server.
     """
+    if cluster.backup_answers is None:
+        cluster = replace(cluster, backup_answers={})
     return _observe(cluster, whole=True)
 
 
@@ -158,7 +162,9 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     files_at = None
     with suppress(HaopError, OSError):  # a finding says that the feature was not examined
         files_at = next(filter(None, (each.files_backed_up_at(cluster) for each in hooks)), None)
-    return Assessment(status, findings, health(status, findings, follows=spec.follows), sidecars, contact, files_at)
+    restorable = next(filter(None, (each.restorable(cluster) for each in hooks)), None)
+    overall = health(status, findings, follows=spec.follows)
+    return Assessment(status, findings, overall, sidecars, contact, files_at, restorable)
 
 
 def _feature_findings(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:

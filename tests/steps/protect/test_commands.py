@@ -12,6 +12,7 @@ from dotenv import dotenv_values
 from haop.clients.postgres.roles import password_matches
 from haop.core.cluster import Cluster
 from haop.core.project import load
+from haop.system.waiting import wait_until
 from tests import support
 from tests.cli.test_watch import Terminal
 from tests.steps.protect.stack import DATA, plain
@@ -50,6 +51,21 @@ def test_status_names_the_container(stack):
     assert f"protects the service db of {stack.name}" in (text := stack.haop("status", "--strict"))
     assert not OF_A_CLUSTER.search(text)
     assert stack.haop("status", "--json")["container"] == {"project": stack.name, "service": "db", "name": None}
+
+
+def test_status_begins_with_what_can_be_restored(stack):
+    before = datetime.fromisoformat(stack.sql("SELECT now()"))
+    stack.write()
+
+    def covers_the_write():
+        return datetime.fromisoformat(stack.haop("status", "--json")["restorable"]["here"]["until"]) > before
+
+    wait_until(covers_the_write, deadline=90, pause=1, waiting_for="the archive")
+    assert re.match(
+        r"can be restored:\n  here +up to .* ago\n  from the store +nothing: .*\n  files +nothing: .*\n.* is healthy",
+        text := stack.haop("status"),
+    )
+    assert "images:" not in text
 
 
 @pytest.mark.parametrize(
