@@ -19,11 +19,7 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
             code="other-data",
             severity=Severity.ERROR,
             message=f"{container} has other data than its backups: {why}; these data are not backed up",
-            hint=Hint(
-                "to get the backed-up data back: haop restore cluster --latest; to go on with the new data: haop "
-                "protect --accept-data",
-                "restore",
-            ),
+            hint=_other_data_hint(node.service.other_version),
         )
     elif isinstance(node, Unreachable) and node.refuses:
         hint: str = only_up("set up haop's roles and rules again")
@@ -40,6 +36,19 @@ def assess(container: ContainerSpec, status: ClusterStatus) -> Iterator[Finding]
     elif not status.primary:
         hint = "promote it: SELECT pg_promote()"
         yield Finding(code="no-primary", severity=Severity.ERROR, message=f"{container} is a standby", hint=hint)
+
+
+def _other_data_hint(other_version: int | None) -> str:
+    if other_version:  # it cannot start on the backups, so a restore refuses
+        return (
+            f"if you have upgraded it, back up the data of PostgreSQL {other_version}: haop protect --accept-data; "
+            "if not, create the container with its former image"
+        )
+    return Hint(
+        "to get the backed-up data back: haop restore cluster --latest; to go on with the new data: "
+        "haop protect --accept-data",
+        "restore",
+    )
 
 
 def _is_removed(node: Unreachable) -> bool:

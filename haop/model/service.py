@@ -161,6 +161,7 @@ class ServiceState:
     needs_rebuild: bool = False  # it is fenced, and only a new clone can make it a standby
     put_back: bool = False  # it is fenced, because its owner has put other files into its adopted volume
     other_data: str | None = None  # why a protected container's data are not those of the backups
+    other_version: int | None = None  # the major version of such data, if it is not that of the backups
     problem: Problem | None = None  # `remark` has the details
     has_failed: bool = False  # it was not stopped on purpose, and the runtime will not start it again
     is_restarting: bool = False  # the runtime will, after a pause

@@ -40,6 +40,17 @@ class NoProgress:
 NO_PROGRESS = NoProgress()
 
 
+@dataclass(frozen=True, slots=True)
+class Substeps:
+    """Shows steps as the progress within one open step, so that only that step is printed as done."""
+
+    report: Callable[[str], None]
+
+    def step(self, title: str) -> AbstractContextManager[Callable[[str], None]]:
+        self.report(title)
+        return nullcontext(lambda text: self.report(f"{title}: {text}"))
+
+
 @contextmanager
 def showing_waits(report: Callable[[str], None]) -> Iterator[None]:
     """Let the waits within this block report their progress to this function."""

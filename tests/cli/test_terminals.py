@@ -97,7 +97,7 @@ def test_usage_errors_and_questions_fit_80_columns(folder: Path) -> None:
     assert "unheard-of" in refused
     answers = {"Folder for": "", "Address for alerts": ""}
     created = screen.run(f"{shlex.join(HAOP)} init shop --runtime compose", folder, answers=answers)
-    assert "not shown (Enter: none):" in " ".join(created.split())
+    assert "What you type is hidden" in " ".join(created.split())
     screen.assert_fits(refused + created)
 
 

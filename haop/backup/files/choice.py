@@ -12,6 +12,7 @@ from haop.backup.choice import Route, Target
 from haop.backup.files.protocol import NAME, PAIRED, PREVIOUS, PREVIOUS_END, REHEARSAL, REPAIRED, WAL_POSITION, Snapshot
 from haop.backup.repository import Repository, local_time
 from haop.model.lsn import Lsn
+from haop.model.text import elapsed_seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,8 +41,10 @@ class Choice:
             yield f"no snapshot is older than the target, so the files are those of {moment(began)}"
             return
         period = f"from {moment(began)} to the target"
-        if until is not None:
-            period = f"from {moment(began)} to {moment(until)} ({math.ceil((until - began) / 60)} min)"
+        if until is not None and int(until) == int(began):
+            period = f"in the second {moment(began)}"
+        elif until is not None:
+            period = f"from {moment(began)} to {moment(until)} ({elapsed_seconds(int(until) - int(began))})"
         if self.following:
             yield (
                 f"some uploads {period} may be missing: the next snapshot adds those in data mounts that do not look "

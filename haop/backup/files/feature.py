@@ -90,8 +90,8 @@ class FileBackupFeature(Feature):
             return None
         from haop.backup.files.status import StatusStore
 
-        taken_at = StatusStore.of(cluster.project).read().taken_at
-        return datetime.fromtimestamp(taken_at, UTC) if taken_at else None
+        at = StatusStore.of(cluster.project).read().snapshot_at
+        return datetime.fromtimestamp(at, UTC) if at else None
 
     def stop(self, cluster: Cluster) -> bool:
         """Remove the timer's container, and end a running job."""

@@ -79,6 +79,7 @@ class Taken:
     lacking: tuple[Contents, ...]  # of these and of the earlier ones: those whose files are not back
     problems: tuple[str, ...]  # with single files
     refuses_deletion: bool
+    began: float = 0  # as in `Snapshot`; 0 if restic does not say
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

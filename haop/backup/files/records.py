@@ -40,7 +40,8 @@ class Status:
     machine: str = ""
     resumed_at: float = 0  # by `haop up`
     attempted_at: float = 0
-    taken_at: float = 0  # when the newest snapshot began
+    taken_at: float = 0  # when the job of the newest snapshot began
+    listed_at: float = 0  # that snapshot's own time, by which a restore names it
     snapshot: str = ""  # its ID
     checked_at: float = 0
     pruned_at: float = 0
@@ -60,6 +61,11 @@ class Status:
     problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
     damage: str = ""
     refuses_deletion: bool = False
+
+    @property
+    def snapshot_at(self) -> float:
+        """The time of the newest snapshot; 0 if there is none."""
+        return max(self.taken_at, self.listed_at) if self.taken_at else 0
 
 
 SELECTION = Record(

@@ -146,6 +146,7 @@ class Task:
             lambda status: replace(
                 with_problem(status, INCOMPLETE, "; ".join(taken.problems)),
                 taken_at=began,
+                listed_at=taken.began,
                 snapshot=taken.snapshot,
                 wal_at_end=end,
                 files=taken.files,

@@ -21,6 +21,7 @@ from haop.model.finding import Finding
 from haop.model.hint import Hint
 from haop.steps.adoption.request import command_prefix, folder_in_hints
 from haop.system.dialogue import on_interrupt
+from haop.system.progress import Substeps
 
 _NO_BACKUPS = "--offsite copies a folder of backups, and there is none"
 
@@ -81,7 +82,9 @@ class OffsiteSetup:
         self.ctx.find_root().obj = root
         cluster = open_cluster(self.ctx, changing=self.ctx.info_name, reads=Reads.FOLDER)
         with folder_in_hints(command_prefix(root)):
-            self.failed_edits = changes.failed_edits(up.up(self.configure(cluster), Terminal()))
+            # This second `up` repeats steps that the command has just printed as done.
+            with Terminal().step(f"turn on {'the offsite copy' if self.plan else 'the backup of the files'}") as report:
+                self.failed_edits = changes.failed_edits(up.up(self.configure(cluster), Substeps(report)))
             self.await_copy(root)
 
     def configure(self, cluster: Cluster) -> Cluster:

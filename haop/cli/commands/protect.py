@@ -62,7 +62,7 @@ def protect(
     In the folder of a Compose project, name its database service; anywhere else, name the container. It needs
     PostgreSQL 15 or newer. The container and your Compose files stay as they are. haop adds its roles, its database,
     three lines of pg_hba.conf and settings that a reload applies, and runs its own containers beside yours. It shows
-    the plan and asks first; on a terminal it also asks for an address for alerts. It ends with the first backup. If it
+    the plan and asks first; on a terminal it then asks for an address for alerts. It ends with the first backup. If it
     is interrupted, run the same command again.
 
     --offsite also copies the backups, haop.toml and .env to a store, encrypted; you can add it later. It reads
@@ -197,7 +197,10 @@ def _begin(
     from haop.system.dialogue import on_interrupt
 
     may_ask = not (terminal.assumes_yes or dry_run or as_json)
-    protection = protection_options.choose(backup, base, planned.root, may_ask=may_ask, warns=False, needs_backups=True)
+    protection_options.introduce(f"PostgreSQL {planned.spec.postgres} in {planned.container.name}", may_ask=may_ask)
+    protection = protection_options.choose_folder(
+        backup, base, planned.root, may_ask=may_ask, warns=False, needs_backups=True
+    )
     if not protection.backup:
         store.require_backups(None)
         raise Refused("name a folder for the backups with --backup, best on another disk", hint=_EXAMPLE)
@@ -208,6 +211,7 @@ def _begin(
     show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
+        protection = protection_options.with_address(protection, may_ask=may_ask)
         with on_interrupt(
             terminal.remark, lambda: "to go on, run the same command again; to go back: haop protect --undo"
         ):

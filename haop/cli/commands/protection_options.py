@@ -45,6 +45,17 @@ ExcludeOption = Annotated[
 
 
 def choose(
+    backup: str | None, base: Path, project: Path, *, may_ask: bool, is_remote: bool = False, warns: bool = True
+) -> "Protection":
+    """Check the folder; on a terminal, ask for what is missing. Changes nothing.
+
+    The arguments are those of `choose_folder`.
+    """
+    chosen = choose_folder(backup, base, project, may_ask=may_ask, is_remote=is_remote, warns=warns)
+    return with_address(chosen, may_ask=may_ask)
+
+
+def choose_folder(
     backup: str | None,
     base: Path,
     project: Path,
@@ -54,7 +65,7 @@ def choose(
     warns: bool = True,
     needs_backups: bool = False,
 ) -> "Protection":
-    """Check the folder; on a terminal, ask for what is missing. Changes nothing.
+    """Check the folder for backups; on a terminal, ask for a missing one. Changes nothing.
 
     Args:
         backup: the value of --backup.
@@ -70,7 +81,7 @@ def choose(
     """
     from haop.core.operations.init import Protection
 
-    asks = may_ask and sys.stdin.isatty() and sys.stderr.isatty()
+    asks = may_ask and _is_on_terminal()
     chosen = (
         Protection()
         if backup is None
@@ -85,14 +96,29 @@ def choose(
             chosen = _with_folder(text, base, project, is_remote=is_remote, may_have_backups=needs_backups)
         except Refused as error:
             Terminal().warn(error.message.removeprefix("--backup: "), error.hint)
-    if needs_backups and not chosen.backup:
-        return chosen
     if chosen.is_same_disk and warns:
         Terminal().warn(
             f"{chosen.backup} is on the disk of the database: if it fails, both are gone",
             "--offsite copies the backups elsewhere; for a project that exists, see [offsite] in haop.toml",
         )
-    return Protection(chosen.backup, chosen.is_same_disk, _ask_address() if asks else None)
+    return chosen
+
+
+def with_address(chosen: "Protection", *, may_ask: bool) -> "Protection":
+    """Return the choice with the address for alerts, which only a terminal asks for."""
+    from haop.core.operations.init import Protection
+
+    return Protection(chosen.backup, chosen.is_same_disk, _ask_address() if may_ask and _is_on_terminal() else None)
+
+
+def introduce(subject: str, *, may_ask: bool) -> None:
+    """Say what the command has found, if questions may follow."""
+    if may_ask and _is_on_terminal():
+        Terminal().announce(f"found {subject}; nothing changes before you confirm")
+
+
+def _is_on_terminal() -> bool:
+    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_have_backups: bool) -> "Protection":
@@ -111,7 +137,11 @@ def _with_folder(text: str, base: Path, project: Path, *, is_remote: bool, may_h
 def _ask_address() -> str | None:
     from haop.monitoring import delivery
 
-    question = "Address for alerts, such as https:// or mailto://; not shown (Enter: none)"
+    Terminal().announce(
+        "When the database or a backup fails, an alert can go to a URL, such as an https:// or mailto:// one. "
+        "What you type is hidden, because it may have a password. You can add it later, under [notify] in haop.toml."
+    )
+    question = "Address for alerts (Enter: none)"
     while urls := _ask(question, is_secret=True).split():
         try:
             problem = next((each.problem for each in delivery.recipients(urls) if each.problem), None)

@@ -47,7 +47,7 @@ def with_files(result: Result, status: Status | None, now: datetime) -> Result:
     if not status:
         return result
     assert isinstance(result.document, Mapping)
-    at, line = datetime.fromtimestamp(status.taken_at, UTC), "files: no snapshot yet; to take one now: haop backup"
+    at, line = datetime.fromtimestamp(status.snapshot_at, UTC), "files: no snapshot yet; to take one now: haop backup"
     if status.taken_at:
         line = f"files: {status.files} ({size(status.bytes)}), in {status.destination}; "
         line += f"the newest snapshot is of {local_time(at)}, {elapsed(at, now)} ago"

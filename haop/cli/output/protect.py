@@ -35,19 +35,17 @@ def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
         "settings": planned.facts.missing_settings,
         "mounts_without_backup": planned.mounts_without_backup,
     }
-    return Result(_plan_lines(planned, protection), document if is_last else None)
+    return Result(_plan_lines(planned, protection, is_detailed=is_last), document if is_last else None)
 
 
-def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
+def _plan_lines(planned: Plan, protection: Protection, *, is_detailed: bool) -> Iterator[str]:
+    """Yield the plan. Before a question it is short, so that a screen of 24 lines has room for the mounts, too."""
     facts = planned.facts
     yield f"plan: protect {planned.container.name} (PostgreSQL {planned.spec.postgres}), with no restart"
     yield "in the database, haop adds:"
     yield f"  roles     {ADMIN} (a superuser), {', '.join(planned.roles)}, {setup.GROUP}"
     yield f"  database  {DATABASE}"
-    yield from (f"  setting   {name} = {value} ({_PURPOSES[name]})" for name, value in facts.missing_settings.items())
-    if facts.can_add_rules:
-        yield f"  rules     at the top of {facts.value('hba_file')}:"
-        yield from (f"    {rule}" for rule in facts.rules)
+    yield from _detailed_settings(facts) if is_detailed else _short_settings(facts)
     yield "beside it:"
     yield f"  backups   {protection.backup}"
     yield f"  services  {planned.spec.name}-backup-1; {planned.spec.name}-guard-1, with Docker's socket"
@@ -57,12 +55,26 @@ def _plan_lines(planned: Plan, protection: Protection) -> Iterator[str]:
     if facts.edited:
         yield f"note: the reload also applies your own changes of {', '.join(facts.edited)}"
     if facts.can_add_rules and not facts.keeps_rules:
-        yield "note: that file is in no volume; the guard adds the rules to each new container"
+        yield "note: pg_hba.conf is in no volume; the guard adds the rules to each new container"
     if planned.mounts_without_backup:
         yield f"note: no backup has {', '.join(planned.mounts_without_backup)}, which only the database mounts"
     if protection.is_same_disk:
         yield "note: the backups are on the disk of the database; if it fails, both are gone"
     yield "to remove all but the backups: haop protect --undo"
+
+
+def _detailed_settings(facts: setup.ServerFacts) -> Iterator[str]:
+    yield from (f"  setting   {name} = {value} ({_PURPOSES[name]})" for name, value in facts.missing_settings.items())
+    if facts.can_add_rules:
+        yield f"  rules     at the top of {facts.value('hba_file')}:"
+        yield from (f"    {rule}" for rule in facts.rules)
+
+
+def _short_settings(facts: setup.ServerFacts) -> Iterator[str]:
+    if facts.missing_settings:
+        yield f"  settings  {', '.join(f'{name} = {value}' for name, value in facts.missing_settings.items())}"
+    if facts.can_add_rules:
+        yield f"  rules     {len(facts.rules)} lines of pg_hba.conf for these roles; --dry-run prints them"
 
 
 def sentence(text: str, *, is_last: bool) -> Result:

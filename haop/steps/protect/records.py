@@ -24,6 +24,7 @@ class Examination:
     of: str = ""  # the starts of the container and of the backup service for which it holds
     verdict: Verdict = Verdict.UNKNOWN
     why: str = ""  # for any verdict but OWN
+    other_version: int | None = None  # the server's major version, if the backups have another
     gap: str = ""  # the warning that OWN is only assumed
     host: str = "127.0.0.1"  # from this machine
     port: int = 0  # libpq refuses 0 without any attempt

@@ -77,7 +77,10 @@ class ContainerRuntime(ComposeRuntime):
             return logs.stopped_state(found["State"], self._image(found))
         examined = self.server.examine()
         return ServiceState(
-            State.RUNNING, image=self._image(found), other_data=examined.why if examined.has_other_data else None
+            State.RUNNING,
+            image=self._image(found),
+            other_data=examined.why if examined.has_other_data else None,
+            other_version=examined.other_version,
         )
 
     def disk(self, name: str) -> DiskFacts | Gap:

@@ -93,7 +93,8 @@ class ProtectedServer:
                 return stored
             if verdict is not Verdict.OWN:
                 self._tell_archive(has_archive=has_archive)
-                return Examination(verdict=verdict, why=why)
+                other_version = server.major if server.major != self._project.spec.postgres else None
+                return Examination(verdict=verdict, why=why, other_version=other_version)
             if not (routes := client.routes(self.containers, found, server.port, is_local=self._is_local)):
                 return replace(result, why="haop cannot reach its port")
             result = Examination(host=routes[0].host, port=routes[0].port, why=problem)

@@ -35,12 +35,18 @@ def snapshot(began, cluster_id="a", **tags):
         (700, ("a100", "a1000"), "(10 min) may be missing: the next snapshot adds"),
         (1002, ("a100", "a1000"), "the next snapshot adds"),  # the running one may have later code
         (1600, ("a1000", None), "(10 min) may be missing"),
+        (1008, ("a1000", None), "(8 s) may be missing"),
     ],
 )
 def test_restore_takes_the_last_complete_snapshot_and_names_the_missing_minutes(time, ids, remark):
     chosen = choice.at_time([snapshot(100), snapshot(1000)], time)
     assert (chosen.snapshot.id, chosen.following and chosen.following.id) == ids
     assert remark in "".join(chosen.remarks())
+
+
+def test_restore_names_no_period_that_ends_where_it_begins():
+    (remark,) = choice.Choice(snapshot(1000.1), until=1000.9).remarks()
+    assert remark == f"uploads and other changes of files in the second {choice.moment(1000)} may be missing"
 
 
 @pytest.mark.parametrize(

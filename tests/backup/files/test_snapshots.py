@@ -57,7 +57,9 @@ def test_plan_names_each_mount_and_status_shows_the_age(stack):
     for line in (". (the Compose folder): ", "uploads: ", "licence.key: one file", "/etc/localtime (a system path)"):
         assert line in stack.plan
     assert re.search(r"(?m)may be inconsistent: \S+/outside/media$", stack.plan)
-    assert re.search(r"files backed up .* ago", stack.haop("status"))
+    at = re.search(r"files +as of (.*), .* ago", stack.haop("status"))[1]
+    assert f"the newest snapshot is of {at}" in stack.haop("backup", "list")
+    assert f"the snapshot of {at}" in stack.haop("restore", "--path", "compose.yaml", "--latest", "--dry-run")
     assert stack.haop("backup", "list", "--json")["files"]["count"] == 11
     assert stack.problems(0) == []
 

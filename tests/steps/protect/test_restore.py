@@ -191,6 +191,7 @@ def test_own_major_upgrade_refuses_a_restore_and_can_be_accepted(shop):
     shop.up()
     shop.sql("CREATE TABLE orders (id serial)")
     assert shop.problems(3) == ["other-data"]
+    assert re.findall(r"hint: .*?: (haop [a-z -]+)", shop.haop("status", code=3))[0] == "haop protect --accept-data"
     assert "has PostgreSQL 18" in shop.haop("restore", "--latest", "--yes", code=2)
 
     shop.haop("protect", "--accept-data", "--yes")

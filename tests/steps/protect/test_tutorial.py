@@ -18,8 +18,10 @@ PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
 # The reader copies these commands from the previous screen.
 COPIED = ("haop restore --undo", "haop psql --superuser -f")
-# What differs between two runs: dates and times, also within names; sizes; positions in the WAL or in a file.
-VARIES = re.compile(r"\S*\d[-:./_T]\w*\d\S*|\d+(?= [kMG]?(B|s)\b)|(?<= )[kMG]?B\b|(?<=<stdin>:)\d+")
+# What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL or in a file.
+VARIES = re.compile(
+    r"(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= [kMG]?(B|s)\b)|(?<= )[kMG]?B\b|(?<=<stdin>:)\d+"
+)
 
 
 @pytest.mark.usefixtures("default_timings")
@@ -36,6 +38,7 @@ def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
     counts = [screen for command, _, screen in screens if "count(*)" in command]
     assert [re.findall(r"\d+", screen)[:3] for screen in counts] == [["5001", "10", "42"]] * 2
     assert (folder / "bookshop/compose.yaml").read_text() == block("yaml")
+    assert_first_screen(next(screen for command, _, screen in screens if command.startswith("haop protect db")))
     for command, shown, screen in screens:
         assert not missing(shown, screen), f"{command}\n{screen}"
         if command.startswith("haop"):  # psql wraps no notice, and haop no SQL that is to be copied
@@ -54,6 +57,16 @@ def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
 )
 def test_screen_must_have_the_shown_lines_in_their_order(screen, expected):
     assert missing("long line at 14:02:11, 900 kB\n...\nlast\n", screen) == expected
+
+
+def assert_first_screen(screen):
+    """haop speaks before it asks, the plan leaves room on 24 lines, and no step is printed as done twice."""
+    assert screen.startswith("found PostgreSQL 18 in bookshop-db-1")
+    plan, _, rest = screen[screen.index("files: back up") :].partition("[y/N]")
+    assert len(plan.splitlines()) <= 20, plan
+    assert "Address for alerts" in rest
+    steps = re.findall(r"(?m)^✓ (.*?)  ", screen)
+    assert sorted(steps) == sorted(set(steps))
 
 
 def run(folder, key):

@@ -8,6 +8,7 @@ import zlib
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -60,6 +61,7 @@ def take(restic: Restic, job: Take) -> Taken:
         emptied=tuple(lost),
         lacking=tuple(lacking),
         refuses_deletion=restic.backend.refuses_deletion,
+        began=datetime.fromisoformat(summary["backup_start"]).timestamp() if "backup_start" in summary else 0,
     )
 
 
