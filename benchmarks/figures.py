@@ -224,6 +224,17 @@ TABLES = {
             "memory": ("peak memory of haop with `--undo`", "{:.0f} MiB"),
         },
     ),
+    "inventory": Table(
+        "",
+        {"measured": "measured"},
+        {
+            "status": ("`haop status` of one stack", "{:.2f} s"),
+            "healthy": ("`haop list` of ten healthy stacks; as a multiple of that status", "{:.2f} s; {:.1f}"),
+            "frozen": ("`haop list` while one of them is frozen", "{:.2f} s"),
+            "limit": ("its target: at most three times the status, and one timeout", "{:.2f} s"),
+            "columns": ("the widest line on a terminal of 80 columns", "{:.0f}"),
+        },
+    ),
 }
 
 

@@ -100,7 +100,7 @@ def every_command() -> list[tuple[str, ...]]:
 NEED_A_PROJECT = [
     path
     for path in every_command()
-    if path[0] not in {"init", "join", "protect", "adopt", "follow", "demo", "explain", "version"}
+    if path[0] not in {"init", "join", "protect", "adopt", "follow", "demo", "explain", "list", "version"}
 ]
 
 

@@ -240,12 +240,12 @@ def test_fuzzed_env_causes_no_traceback(
 
 @cache
 def commands() -> dict[tuple[str, ...], list[str]]:
-    """Every command with its options, except the demo, which starts a cluster."""
+    """Every command with its options, except the demo, which starts a cluster, and the list of all projects here."""
 
     def walk(command: Any, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], list[str]]]:
         yield path, [option for parameter in command.params for option in parameter.opts if option.startswith("-")]
         for name, child in getattr(command, "commands", {}).items():
-            if name != "demo":
+            if (*path, name) not in {("demo",), ("list",)}:
                 yield from walk(child, (*path, name))
 
     found = dict(walk(typer.main.get_command(app), ()))

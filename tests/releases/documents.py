@@ -34,6 +34,7 @@ from haop.cli.output import (
     drill_results,
     follow,
     guard,
+    inventory,
     move,
     outcome,
     protect,
@@ -60,6 +61,7 @@ from haop.errors import NoPrimary
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
+from haop.model.restore_limits import Reach, RestoreLimit, RestoreLimits
 from haop.model.service import ServiceState, State
 from haop.restore.outcome import Check, Kind, Remark, RestoreOutcome, Verdict
 from haop.steps.follow.application.readiness import Problem, Readiness
@@ -71,7 +73,7 @@ from tests import support
 from tests.cli import test_changes, test_widths
 from tests.drills import test_history
 from tests.releases.tour import keys
-from tests.unit import test_adoption_screens, test_backups, test_doctor
+from tests.unit import test_adoption_screens, test_backups, test_doctor, test_inventory
 
 Documents = Iterator[tuple[str, Result | dict]]
 
@@ -82,6 +84,7 @@ SPEC, _OBSERVED = test_widths.status()
 SEEN = replace(_OBSERVED, findings=(FINDING,))
 CLUSTER = Mock(project=SimpleNamespace(spec=SPEC, root=ROOT))
 STORE = StoreResult(url="s3://backups/shop", recovery_file=ROOT / "recovery.txt", has_backup=True)
+LIMITS = RestoreLimits(RestoreLimit(Reach.POINT_IN_TIME, NOW), RestoreLimit(Reach.NOTHING))
 STORE_PLAN = Mock(access=Mock(url=STORE.url))
 
 
@@ -136,7 +139,9 @@ def _protect() -> Documents:
         mounts_without_backup=(),
         secrets=None,
     )
-    seen = replace(SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW)
+    seen = replace(
+        SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW, restorable=LIMITS
+    )
     yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), is_last=True), STORE_PLAN)
     yield "protect", with_result(protect.protected(Mock(project=SimpleNamespace(spec=spec)), seen), STORE)
     yield "protect --undo --dry-run", protect.sentence("remove all but the backups", is_last=True)
@@ -234,6 +239,7 @@ def _diagnostics() -> Documents:
     event = Event(at=NOW, actor="guard", action="guard failover", outcome="done")
     with patch.object(guard, "observe", return_value=SEEN):
         yield "guard status", guard.result(CLUSTER, Mock(guard=None, state={}, events=[event]))
+    yield "list", inventory.result(test_inventory.INVENTORY)
     with support.folder() as folder:
         path = folder / "report.tar.gz"
         yield "report", report.written(path, archive.write(path, NOW, lambda: [Part("status.json", "{}")]))

@@ -16,6 +16,7 @@ MODULES = {
     "move": "haop.cli.commands.move",
     "psql": "haop.cli.commands.connect",
     "dsn": "haop.cli.commands.connect",
+    "list": "haop.cli.commands.inventory",
     "doctor": "haop.cli.commands.diagnostics",
     "explain": "haop.cli.commands.support",
     "events": "haop.cli.commands.logs",

@@ -73,6 +73,8 @@ def status(
     defer_collection()
     from haop.cli.output.status import result
     from haop.core.operations.status import observe
+    from haop.core.project import known_folders
 
     cluster = open_cluster(ctx)
+    known_folders.remember(cluster.project)  # also one of an earlier release, or of another operator
     show(result(cluster.project.spec, observe(cluster), strict=strict), as_json)

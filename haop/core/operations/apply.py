@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from haop.core.cluster import Cluster
 from haop.core.operations import render
-from haop.core.project import applied, config_file, data_version
+from haop.core.project import applied, config_file, data_version, known_folders
 from haop.errors import ConnectionFailed
 from haop.model.service import Service
 from haop.system.progress import Progress
@@ -46,6 +46,7 @@ def apply(
     if cluster.deployment.has_service_network and services.keys() != everything.keys():
         cluster.runtime.provide(everything)  # their secrets are applied together, and the folder's may be stale
     outdated = cluster.runtime.create(services, progress.step)
+    known_folders.remember(project)
     return Applied(replace(cluster, project=applied.as_applied(project)), outdated)
 
 

@@ -65,8 +65,7 @@ def stage(project: Project, read_applied: Callable[[], Files]) -> None:
     files |= {f"{TLS}/{path.name}": path.read_bytes() for each in ("*.crt", "*.key") for path in project.tls.glob(each)}
     files |= {name: project.text(name).encode() for name in (CONFIG, ENV)}
     files[PLACEMENT.name] = PLACEMENT.encode(project.placement)
-    if project.spec.guard_is_service:  # so that it restarts with a newer haop
-        files[PACKAGE] = package.digest().encode()
+    files[PACKAGE] = package.digest().encode()  # the guard restarts with a newer haop, and `haop list` compares it
     if STAGED_CONFIGURATION.read_if_intact(project) != (texts := _as_texts(files)):
         STAGED_CONFIGURATION.write(project, texts)
     if STAGED_ENV.read_if_intact(project) != files[ENV]:

@@ -62,7 +62,10 @@ def find(start: Path) -> Path:
             f"no {CONFIG} in {start}: the files of {' and '.join(each.name for each in known)} are missing",
             hint=f"write them again: {'; '.join(commands)}",
         )
-    hint = "change to the project's folder, or create a project: haop init shop; if the folder is lost: haop join"
+    hint = (
+        "to see this machine's projects: haop list; change to the project's folder, or create a project: "
+        "haop init shop; if the folder is lost: haop join"
+    )
     if _has_compose_file(start):
         hint = Hint(
             f"{hint}; to adopt a service, or to repair an adopted one: haop adopt SERVICE", "adopt", includes=[hint]

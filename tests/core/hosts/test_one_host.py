@@ -18,7 +18,7 @@ from haop.core.engines.patroni.engine import PatroniEngine
 from haop.core.operations import desired_configuration, status
 from haop.core.operations.apply import apply
 from haop.core.operations.up import up
-from haop.core.project import actor, guard_hold, load, toml_text
+from haop.core.project import actor, guard_hold, known_folders, load, toml_text
 from haop.core.state.records.failover import PAUSE_DOWN
 from haop.model.health import Health
 from haop.model.service import State
@@ -28,6 +28,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.conftest import Haop, require_compose
 from tests.core.hosts.support import doctor_findings
+from tests.diagnostics.machine import listed_alone
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +55,12 @@ def test_up_twice_changes_nothing(haop: Haop, shop: Cluster) -> None:
     done = haop("-C", str(shop.project.root), "up", "--yes")
     assert done.code == 0, done.err
     assert containers(shop) == before
+
+
+def test_list_knows_the_cluster_by_its_remembered_folder(shop: Cluster) -> None:
+    assert shop.project.root in known_folders.read()
+    found = listed_alone(shop.project.root)
+    assert (found.step, found.health, found.needs_up, found.folder_problem) == ("hosts", "healthy", False, None)
 
 
 def test_last_primary_stays_primary_after_killed_down(shop: Cluster) -> None:

@@ -13,6 +13,7 @@ from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, with_repository
 from tests.core.compose import stacks
+from tests.diagnostics.machine import listed_alone
 from tests.steps.follow.pair import pair_in
 
 pytestmark = pytest.mark.timeout(900)
@@ -44,6 +45,13 @@ def assert_follows(pair, note):
 def slots(machine):
     cluster, query = machine.cluster, f"SELECT wal_status FROM pg_replication_slots WHERE slot_name = '{FOLLOWER}'"
     return [status for node in stacks.nodes(cluster) for (status,) in support.sql(cluster, node, query)]
+
+
+def test_list_tells_the_follower_from_its_source(pair):
+    assert_follows(pair, "listed")
+    source, follower = (listed_alone(each.cluster.project.root) for each in (pair.first, pair.second))
+    assert (source.step, source.health, source.restorable.here.reach) == ("cluster", "healthy", "point in time")
+    assert (follower.step, follower.health, follower.needs_up) == ("follower", "healthy", False)
 
 
 def test_drill_reads_every_row_and_doctor_shows_it_on_both_machines(pair):

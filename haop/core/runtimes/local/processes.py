@@ -20,6 +20,7 @@ from typing import Protocol
 import psutil
 
 from haop.core.runtimes import work
+from haop.core.state.records.runtimes import NODE_FOLDERS
 from haop.errors import HaopError
 from haop.model.service import ENDED, Exit
 from haop.system import pidfd, pids, private_files, state_file
@@ -65,6 +66,17 @@ def find(record: Path, data: Path, owner: RunAs) -> psutil.Process | None:
         if works and process.uids().real == owner.uid and is_alive(process):
             return process
     return None
+
+
+def project_folders() -> list[Path]:
+    """Return the project folders in which this user's servers run; for root, those of all users."""
+    found = set()
+    for process in psutil.process_iter(["name"]):
+        with suppress(psutil.Error):
+            if process.info["name"] == SERVER:
+                root, separator, _ = process.cwd().partition(f"/{NODE_FOLDERS.in_project}/")
+                found |= {Path(root)} if separator else set()
+    return sorted(found)
 
 
 def _lock_file_pid(data: Path, owner: RunAs) -> int:

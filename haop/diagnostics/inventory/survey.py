@@ -1,0 +1,86 @@
+"""Examines all projects and all unprotected containers of this machine at once."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+from haop.core.state import declarations
+from haop.diagnostics.inventory import containers, discovery, projects, workers
+from haop.diagnostics.inventory.containers import UnprotectedContainer
+from haop.diagnostics.inventory.problem import Problem
+from haop.diagnostics.inventory.projects import ProjectSummary
+from haop.diagnostics.inventory.workers import Task
+from haop.features import OF_ANY_SERVER, feature_modules, sidecar_kinds
+from haop.model.text import one_line
+from haop.system import package
+from haop.system.clock import SYSTEM_CLOCK
+
+# What a status imports only once it needs it.
+_LATE_IMPORTS = ("dotenv", "haop.steps.protect.deployment")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inventory:
+    """The result of `haop list`."""
+
+    at: datetime
+    projects: Sequence[ProjectSummary]
+    unprotected: Sequence[UnprotectedContainer]
+    of_other_users: Sequence[str]  # the names of their projects
+    docker_problem: Problem | None  # why no container was looked for
+
+
+def survey(start: Path, remark: Callable[[str], None]) -> Inventory:
+    """Examine this user's projects, with the one around the folder `start`, and the other PostgreSQL containers.
+
+    `remark` is told what the list waits for.
+    """
+
+    def on_delay(tasks: Iterable[Task[Any]]) -> None:
+        names = ", ".join(one_line(each.result.name) for each in tasks if each.result)
+        remark(f"waiting for {names}, at most {workers.TIMEOUT_SECONDS:g} s")
+
+    machine = discovery.discover(start)
+    of_projects = [
+        Task(partial(projects.examine, each), projects.unexamined(each), ProjectSummary) for each in machine.projects
+    ]
+    of_containers = [
+        Task(partial(containers.examine, each), containers.unexamined(each), UnprotectedContainer)
+        for each in filter(containers.may_be_postgres, machine.containers)
+    ]
+    if len(of_projects) > 1:
+        _prepare_forks()
+    workers.run([*of_projects, *of_containers], on_delay)
+    return Inventory(
+        at=SYSTEM_CLOCK.now(),
+        projects=sorted(_distinct(each.result for each in of_projects), key=lambda each: each.folder or each.name),
+        unprotected=sorted(filter(None, (each.result for each in of_containers)), key=lambda each: each.name),
+        of_other_users=machine.of_other_users,
+        docker_problem=Problem.of(machine.docker_error) if machine.docker_error else None,
+    )
+
+
+def _prepare_forks() -> None:
+    """Do once what the process of each project would repeat: the imports take longer than its status."""
+    for name in _LATE_IMPORTS:
+        import_module(name)
+    feature_modules("feature", OF_ANY_SERVER)
+    feature_modules("unfinished")
+    sidecar_kinds()
+    declarations.entries()
+    package.digest()
+
+
+def _distinct(results: Iterable[ProjectSummary | None]) -> list[ProjectSummary]:
+    """Return one summary for each cluster. A copied folder, or containers without a folder, may show it again."""
+    summaries = [*filter(None, results)]
+    opened: dict[str, ProjectSummary] = {}
+    for each in summaries:
+        if each.records:
+            opened.setdefault(each.records, each)
+    names = {each.name for each in opened.values() if each.step is not projects.Step.LOCAL}
+    return [*opened.values(), *(each for each in summaries if not each.records and each.name not in names)]

@@ -1,0 +1,89 @@
+"""The parts of `haop list` that need no server: its screen, its worker processes, and the remembered folders."""
+
+import os
+import shutil
+import signal
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from haop.cli.output import console, inventory, show
+from haop.core.project import known_folders
+from haop.diagnostics.inventory import workers
+from haop.diagnostics.inventory.containers import UnprotectedContainer
+from haop.diagnostics.inventory.problem import NO_ANSWER, Problem
+from haop.diagnostics.inventory.projects import ProjectSummary, Step
+from haop.diagnostics.inventory.survey import Inventory
+from haop.model.finding import Finding, Severity
+from haop.model.health import Health
+from haop.model.hint import Hint
+from haop.model.restore_limits import Reach, RestoreLimit, RestoreLimits
+from tests import support, terminal
+
+NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
+LATE = RestoreLimit(Reach.POINT_IN_TIME, NOW - timedelta(minutes=59, seconds=59))
+WIDEST = ProjectSummary(
+    name="shop-ha",
+    folder="/home/deploy/applications/customers/bookshop/shop-ha",
+    step=Step.PROTECTED,
+    needs_up=True,
+    folder_problem=Problem("its project folder is lost", "haop join"),
+    error=None,
+    health=Health.TWO_PRIMARIES,
+    restorable=RestoreLimits(LATE, LATE),
+    findings=(Finding(code="two-primaries", severity=Severity.ERROR, message="two", hint=Hint("haop up", "up")),),
+)
+INVENTORY = Inventory(
+    at=NOW,
+    projects=[WIDEST, ProjectSummary(name="wiki-ha", folder=None)],
+    unprotected=[UnprotectedContainer(name="blog-db-1", image="postgres:17", folder="/srv/blog")],
+    of_other_users=["mail-ha"],
+    docker_problem=NO_ANSWER,
+)
+
+
+def test_widest_cells_and_a_long_folder_fit_one_line_of_80_columns(monkeypatch):
+    with terminal.stream() as screen:
+        monkeypatch.setattr(console, "OUT", console.SafeConsole(file=screen, width=80, color_system=None))
+
+        show(inventory.result(INVENTORY)._replace(exit_code=0))
+    lines = screen.getvalue().splitlines()
+    assert max(map(len, lines)) <= 80
+    rows = [" ".join(line.split()) for line in lines]
+    assert ".../bookshop/shop-ha protected two primaries 59 min ago 59 min ago yes" in rows
+    assert "(wiki-ha) unknown unknown unknown unknown –" in rows
+
+
+@pytest.mark.parametrize(("health", "code"), [(Health.HEALTHY, 0), (Health.DEGRADED, 3), (None, 3)])
+def test_exit_code_is_0_only_if_every_project_is_seen_healthy(health, code):
+    assert inventory.result(replace(INVENTORY, projects=[replace(WIDEST, health=health)])).exit_code == code
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")  # other tests have left threads
+def test_worker_that_hangs_or_dies_keeps_its_last_result_and_costs_no_other():
+    summary = replace(WIDEST, folder=os.fsdecode(b"/srv/\xff"))
+
+    def ends_with(number):
+        yield replace(summary, name=str(os.getpid()))
+        os.kill(os.getpid(), number)
+        yield None
+
+    works = [lambda: ends_with(signal.SIGSTOP), lambda: ends_with(signal.SIGKILL), *[lambda: [summary]] * 20]
+    hung, killed, *others = tasks = [workers.Task(each, None, ProjectSummary) for each in works]
+    workers.run(tasks, lambda _: None, seconds=3)
+    assert [each.result for each in others] == [summary] * 20
+    for task in (hung, killed):
+        with pytest.raises(ProcessLookupError):
+            os.kill(int(task.result.name), 0)
+
+
+def test_remembered_folder_is_forgotten_once_it_is_gone(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    first, second = (support.make_project(tmp_path / name).project for name in ("first", "second"))
+    for _ in range(2):
+        known_folders.remember(first)
+    assert known_folders.read() == [first.root]
+    shutil.rmtree(first.root)
+    known_folders.remember(second)
+    assert known_folders.read() == [second.root]
