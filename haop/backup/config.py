@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
 from haop.backup.layout import HISTORY_FILES
+from haop.backup.sftp_address import SSH_PORT, SftpAddress
 from haop.errors import BadConfiguration
 from haop.model import authentication
 from haop.model.authentication import ADMIN, ADMIN_KEY
@@ -216,7 +217,7 @@ class Offsite(Sidecar):
     templates: ClassVar[tuple[str, ...]] = ("offsite.sh",)
 
     store: str  # bucket and prefix; or a path
-    sftp: str = ""  # user, host and port
+    sftp: SftpAddress | None = None  # None: the store is a bucket
     host_keys: tuple[str, ...] = ()
     endpoint: str = ""  # "": Amazon S3
     region: str = ""
@@ -233,15 +234,16 @@ class Offsite(Sidecar):
         if re.match(r"\w+://[^/@]*:[^/@]*@", str(table.values.get("store"))):  # the usual error would print it
             raise SpecError(table.key("store"), "has a password; that belongs into .env, as OFFSITE_KEY")
         store = table.matching("store", re.compile(f"{_STORE.pattern}|{_SFTP.pattern}"), _EXPECTED) or ""
-        sftp = _SFTP.fullmatch(store)
-        if sftp and not 0 < int(sftp["port"] or 22) < 2**16:
-            raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp['port']}")
+        url = _SFTP.fullmatch(store)
+        sftp = SftpAddress(user=url["user"], host=url["host"], port=int(url["port"] or SSH_PORT)) if url else None
+        if sftp and not 0 < sftp.port < 2**16:
+            raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp.port}")
         is_one = isinstance(table.values.get("host_key"), str)
         pinned = (table.text("host_key", None) or "",) if is_one else table.texts("host_key")
         made = cls(
-            store=sftp["path"].removeprefix("/~/") if sftp else store.removeprefix("s3://"),
-            sftp=f"{sftp['user']} {sftp['host']} {sftp['port'] or 22}" if sftp else "",
-            host_keys=_host_keys(pinned, sftp["host"], sftp["port"] or "22") if sftp else (),
+            store=url["path"].removeprefix("/~/") if url else store.removeprefix("s3://"),
+            sftp=sftp,
+            host_keys=_host_keys(pinned, sftp) if sftp else (),
             endpoint=table.matching("endpoint", _URL, "an address that begins with https:// or http://") or "",
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
@@ -264,14 +266,16 @@ class Offsite(Sidecar):
     @property
     def store_environment(self) -> dict[str, str]:
         """The variables with which `offsite.sh` finds the store."""
-        sftp = {"HAOP_SFTP": self.sftp, "HAOP_HOST_KEYS": ",".join(self.host_keys)} if self.sftp else {}
-        return {
+        variables = {
             "HAOP_STORE": self.store,
             "HAOP_ENDPOINT": self.endpoint,
             "HAOP_REGION": self.region,
             "HAOP_LIMIT": self.limit,
-            **sftp,
         }
+        if server := self.sftp:
+            variables["HAOP_SFTP"] = f"{server.user} {server.host} {server.port}"
+            variables["HAOP_HOST_KEYS"] = ",".join(self.host_keys)
+        return variables
 
     def service(self, context: SidecarContext) -> Service:
         """Return the definition of the service that uploads the backups to the offsite store.
@@ -309,9 +313,9 @@ class Offsite(Sidecar):
         )
 
 
-def _host_keys(texts: Sequence[str], host: str, port: str) -> tuple[str, ...]:
+def _host_keys(texts: Sequence[str], server: SftpAddress) -> tuple[str, ...]:
     """Return the pinned SSH host keys from lines as ssh-keyscan prints them, with or without the host's name."""
-    how = f"the host's public keys, as this prints them: ssh-keyscan -p {port} {host}"
+    how = f"the host's public keys, as this prints them: ssh-keyscan -p {server.port} {server.host}"
     keys = [_HOST_KEY.fullmatch(text.strip()) for text in texts]
     if not keys or not all(keys):
         raise SpecError("offsite.host_key", f"{'expected' if keys else 'missing; expected'} a list of {how}")

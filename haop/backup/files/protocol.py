@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import Manifest
+from haop.backup.sftp_address import SftpAddress
 
 WORK = "/work"  # a volume that is deleted with the container
 # The mark is written after the file, and has the job's number. The worker must not delete a mark: Docker sets the
@@ -28,7 +29,7 @@ class Store:
     """The address and the secrets of an offsite store; see `Offsite`."""
 
     path: str
-    sftp: str
+    sftp: SftpAddress | None
     host_keys: tuple[str, ...]
     endpoint: str
     region: str

@@ -13,6 +13,7 @@ from pathlib import Path
 from haop.backup.files.protocol import BACKUPS, WORK, Store
 from haop.backup.files.worker import rest_server
 from haop.backup.layout import FILE_SNAPSHOTS, IDENTIFIER
+from haop.backup.sftp_address import SftpAddress
 from haop.errors import CommandFailed, HaopError
 from haop.system import programs, state_file
 
@@ -47,7 +48,7 @@ def _in_folder() -> Backend:
 
 
 def _in_store(store: Store, *, writes: bool) -> Backend:
-    options, environment = _sftp(store) if store.sftp else _s3(store)
+    options, environment = _sftp(store, store.sftp) if store.sftp else _s3(store)
     environment["RESTIC_PASSWORD"] = store.password
     options += (f"--limit-upload={store.upload_kibibytes}",)
     remote = f"store:{store.path}/{FILE_SNAPSHOTS}/"
@@ -69,10 +70,8 @@ def _s3(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
     }
 
 
-def _sftp(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
-    user, host, port = store.sftp.split()
-    name = host if port == "22" else f"[{host}]:{port}"
-    _KNOWN_HOSTS.write_text("".join(f"{name} {key}\n" for key in store.host_keys), encoding="utf-8")
+def _sftp(store: Store, server: SftpAddress) -> tuple[tuple[str, ...], dict[str, str]]:
+    _KNOWN_HOSTS.write_text("".join(f"{server.known_host} {key}\n" for key in store.host_keys), encoding="utf-8")
     state_file.replace(_KEY, f"{store.key}\n", mode=0o600, durable=False)
     state_file.replace(_ASKPASS, f"#!/bin/sh\nexec cat {_KEY}\n", mode=0o700, durable=False)
     settings = (
@@ -83,9 +82,10 @@ def _sftp(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
         "ServerAliveInterval=20",
         *((f"IdentityFile={_KEY}", "BatchMode=yes") if _has_private_key(store) else ("NumberOfPasswordPrompts=1",)),
     )
-    command = f"ssh -F none -l {user} -p {port} {' '.join(f'-o {each}' for each in settings)} {host} -s sftp"
+    options = " ".join(f"-o {each}" for each in settings)
+    command = f"ssh -F none -l {server.user} -p {server.port} {options} {server.host} -s sftp"
     return (f"--option=sftp.command={command}",), {
-        "RESTIC_REPOSITORY": f"sftp:{host}:{store.path}/{FILE_SNAPSHOTS}",
+        "RESTIC_REPOSITORY": f"sftp:{server.host}:{store.path}/{FILE_SNAPSHOTS}",
         "SSH_ASKPASS": str(_ASKPASS),
         "SSH_ASKPASS_REQUIRE": "force",
     }
@@ -99,8 +99,8 @@ def _rclone_environment(store: Store) -> dict[str, str]:
     """Return the variables that define rclone's remote "store", as `offsite_store.sh` does."""
     general = {"CONFIG": "/notfound", "RETRIES": "1", "LOW_LEVEL_RETRIES": "2", "CONTIMEOUT": "10s", "TIMEOUT": "60s"}
     environment = {"HOME": WORK, "RCLONE_IGNORE_CHECKSUM": "true"} | {f"RCLONE_{k}": v for k, v in general.items()}
-    if store.sftp:
-        remote = dict(zip(("USER", "HOST", "PORT"), store.sftp.split(), strict=True))
+    if server := store.sftp:
+        remote = {"USER": server.user, "HOST": server.host, "PORT": str(server.port)}
         remote |= {"TYPE": "sftp", "KNOWN_HOSTS_FILE": str(_KNOWN_HOSTS), "SHELL_TYPE": "none"}
         remote["DISABLE_HASHCHECK"] = "true"
         if _has_private_key(store):
