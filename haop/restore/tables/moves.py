@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from haop.backup.identifiers import quoted
 from haop.restore.tables.manifest import RELATIONS, Argument, Item, Names
@@ -31,32 +32,85 @@ def plan_moves(objects: Sequence[Item], needs: Iterable[tuple[int, int]], names:
 
     Each object moves with its parts and dependencies, which DROP SCHEMA ... CASCADE would otherwise drop.
     """
-    needed: dict[int, list[int]] = defaultdict(list)
-    for unit, other in needs:
-        needed[unit].append(other)
-    former_names = {(each.schema, each.name): (each.home, each.name) for each in objects if _is_type(each)}
-    asked = [each for each in objects if each.whole and each.asked]
-    existing = {
-        each.key for each in asked if names.has(each.kind, each.home, each.name, _arguments(each, former_names))
-    }
-    kept = existing & {each.key for each in asked if each.kind in RELATIONS}
-    # A table that lacks rows is better than none, but must not replace the one that may have them.
-    unfit = {each.unit for each in objects if each.managed_as or (each.lacks_rows and each.key in existing)}
-    barred = {each.unit for each in objects if unfit and unfit & _closure([each.unit], needed)}
-    staying = [each for each in asked if each.key in barred]
-    # A view on the copy of a table that still exists would show stale rows for ever.
-    gone = [
-        each
-        for each in asked
-        if each.key not in existing and (each.kind == "TABLE" or not kept & _closure([each.key], needed))
-    ]
-    subjects = [each for each in gone or asked if each.key not in barred]
-    dependencies = [each for each in objects if not each.asked and each.unit not in barred]
-    units = _closure([each.unit for each in (*subjects, *dependencies)], needed) if subjects or not staying else set()
-    moving = [each for each in objects if each.unit in units]
-    left_behind = [each for each in asked if each.unit not in units and each.key not in barred]
-    moves = _Mover(names, owner, replaced=set() if gone else existing).run(subjects, moving)
-    return replace(moves, staying=staying, left_behind=left_behind)
+    choice = _Choice(objects, needs, names)
+    moves = _Mover(names, owner, replaced=choice.replaced).run(choice.subjects, choice.moving)
+    return replace(moves, staying=choice.staying, left_behind=choice.left_behind)
+
+
+class _Choice:
+    """Decides which objects move. A unit is a top-level object with its parts, and has that object's key."""
+
+    def __init__(self, objects: Sequence[Item], needs: Iterable[tuple[int, int]], names: Names) -> None:
+        self._objects = objects
+        self._asked = [each for each in objects if each.whole and each.asked]
+        self._needs: dict[int, list[int]] = defaultdict(list)
+        for unit, other in needs:
+            self._needs[unit].append(other)
+        former_names = {(each.schema, each.name): (each.home, each.name) for each in objects if _is_type(each)}
+        # The requested units whose originals are in the live database.
+        self._existing = {
+            each.key
+            for each in self._asked
+            if names.has(each.kind, each.home, each.name, _arguments(each, former_names))
+        }
+
+    @cached_property
+    def subjects(self) -> list[Item]:
+        """The requested objects that move: the dropped ones, or else all."""
+        return [each for each in self._dropped or self._asked if each.key not in self._barred]
+
+    @property
+    def replaced(self) -> Collection[int]:
+        """The units whose originals the operator drops first; none if only dropped objects move."""
+        return set() if self._dropped else self._existing
+
+    @cached_property
+    def moving(self) -> list[Item]:
+        """The subjects and the restored dependencies, with their parts and all that they need."""
+        if self.staying and not self.subjects:
+            return []
+        dependencies = [each for each in self._objects if not each.asked and each.unit not in self._barred]
+        units = self._with_needs(each.unit for each in (*self.subjects, *dependencies))
+        return [each for each in self._objects if each.unit in units]
+
+    @cached_property
+    def staying(self) -> list[Item]:
+        return [each for each in self._asked if each.key in self._barred]
+
+    @property
+    def left_behind(self) -> list[Item]:
+        decided = self._barred | {each.unit for each in self.moving}
+        return [each for each in self._asked if each.unit not in decided]
+
+    @cached_property
+    def _dropped(self) -> list[Item]:
+        """The requested objects that the live database lacks, except those that need a relation that it has.
+
+        A view on the copy of a table that still exists would show stale rows for ever.
+        """
+        present = {each.key for each in self._asked if each.key in self._existing and each.kind in RELATIONS}
+        missing = (each for each in self._asked if each.key not in self._existing)
+        return [each for each in missing if each.kind == "TABLE" or not present & self._with_needs([each.key])]
+
+    @cached_property
+    def _barred(self) -> set[int]:
+        """The units that must not take the place of their originals, and all that need one of those.
+
+        A table that lacks rows is better than none, but must not replace the one that may have them.
+        """
+        unfit = {
+            each.unit for each in self._objects if each.managed_as or (each.lacks_rows and each.key in self._existing)
+        }
+        return {each.unit for each in self._objects if unfit and unfit & self._with_needs([each.unit])}
+
+    def _with_needs(self, units: Iterable[int]) -> set[int]:
+        """Return these units with all that they need, also indirectly."""
+        found, waiting = set[int](), list(units)
+        while waiting:
+            if (unit := waiting.pop()) not in found:
+                found.add(unit)
+                waiting += self._needs.get(unit, ())
+        return found
 
 
 class _Mover:
@@ -132,15 +186,6 @@ def _is_type(item: Item) -> bool:
 
 def _arguments(item: Item, moved: Mapping[tuple[str, str], tuple[str, str]]) -> tuple[Argument, ...]:
     return tuple(Argument(*moved.get((schema, name), (schema, name)), array) for schema, name, array in item.arguments)
-
-
-def _closure(units: Iterable[int], needed: Mapping[int, Sequence[int]]) -> set[int]:
-    found, waiting = set[int](), list(units)
-    while waiting:
-        if (unit := waiting.pop()) not in found:
-            found.add(unit)
-            waiting += needed.get(unit, ())
-    return found
 
 
 def _with_suffix(name: str, suffix: str, key: int) -> str:
