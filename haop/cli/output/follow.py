@@ -1,7 +1,7 @@
 """The results of `haop follow`, `promote` and `drill follower`."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from itertools import chain
 
 from haop.cli.output import Result, styled
@@ -11,10 +11,11 @@ from haop.cli.output.status import status, without_errors
 from haop.core.cluster import Cluster
 from haop.core.operations.status import Assessment
 from haop.model.text import elapsed_seconds, one_line, seconds
+from haop.steps.follow import aftermath
 from haop.steps.follow.application.readiness import Readiness
 from haop.steps.follow.drill import FollowerDrillResult
 from haop.steps.follow.findings import format_utc
-from haop.steps.follow.promotion_plan import PromotionKind, PromotionPlan
+from haop.steps.follow.promotion_plan import PromotionPlan
 from haop.steps.move.services import NEW_REPOSITORY_FINDINGS
 
 
@@ -43,34 +44,17 @@ def promoted(cluster: Cluster, assessment: Assessment, plan: PromotionPlan, comm
 
     An open loss is no failure of this command, so it is named last, with what remains to do.
     """
-    spec, primary = cluster.project.spec, assessment.status.primary
-    start = [f"start the application: {command}"] if command else []
-    before = [f"this machine takes the writes; {each}" for each in start]
-    if command and plan.way is PromotionKind.PLANNED:
-        before.append(f"stop the application on {plan.peer}")
-    usual = started(cluster, assessment, *before, tolerated=NEW_REPOSITORY_FINDINGS)
-    lost = [finding for finding in assessment.findings if finding.code == "commits-lost"]
-    if not (lost and primary) or assessment.refused_writes:
+    usual = started(cluster, assessment, *aftermath.first_steps(plan, command), tolerated=NEW_REPOSITORY_FINDINGS)
+    if not (loss := aftermath.open_loss(assessment, plan, command)):
         return usual
-    others = replace(assessment, findings=tuple(finding for finding in assessment.findings if finding not in lost))
-    others = without_errors(others, NEW_REPOSITORY_FINDINGS)
-    stale = [finding for finding in assessment.findings if finding.code == "application-stale"]
-    is_silent = any(finding.code == "follower-silent" for finding in assessment.findings)
-    is_away = is_silent or plan.way not in {PromotionKind.PLANNED, PromotionKind.RESUME}
-    steps = [
-        *(f"{one_line(each.message)}; {each.hint}" for each in stale),
-        *start,
-        "point your DNS name or load balancer at this machine",
-        "find out what your application must write again, then: haop acknowledge",
-        *([f"on {plan.peer}, as soon as it runs: haop follow"] if is_away else []),
-    ]
+    table = status(cluster.project.spec, without_errors(loss.rest, NEW_REPOSITORY_FINDINGS))
     closing_lines = [
-        styled(f"\npromoted: {primary.name} on this machine takes the writes", "bold green"),
-        *(one_line(finding.message) for finding in lost),
+        styled(f"\npromoted: {loss.primary} on this machine takes the writes", "bold green"),
+        *(one_line(finding.message) for finding in loss.findings),
         "the cluster counts as degraded until all of this is done:",
-        *(f"  {number}. {step}" for number, step in enumerate(steps, 1)),
+        *(f"  {number}. {step}" for number, step in enumerate(loss.steps, 1)),
     ]
-    return usual._replace(text=chain([status(spec, others)], connection_lines(cluster), closing_lines))
+    return usual._replace(text=chain([table], connection_lines(cluster), closing_lines))
 
 
 def drilled(proof: FollowerDrillResult) -> Result:
