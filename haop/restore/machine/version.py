@@ -8,7 +8,7 @@ from typing import Any
 
 from haop.application import compose_project, images, services
 from haop.application.compose_project import ComposeProject
-from haop.backup.files.code_files import is_code
+from haop.backup.files.file_kinds import is_code
 from haop.backup.files.manifest import Manifest
 from haop.clients.docker import helpers
 from haop.clients.docker.daemon import Docker

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from haop.backup.files import protocol
-from haop.backup.files.worker import backend, maintenance, restore, snapshot
+from haop.backup.files.worker import backend, listing, maintenance, restore, snapshot
 from haop.backup.files.worker.restic import Restic
 from haop.core.state.record import converted
 from haop.errors import HaopError
@@ -21,8 +21,8 @@ from haop.system.waiting import wait_until
 _IDLE_SECONDS = 60  # then the command that shares the container was killed
 _SURVEY_SECONDS = 60
 _READING: dict[type, Callable[[Restic, Any], object]] = {
-    protocol.ListSnapshots: restore.list_snapshots,
-    protocol.ReadManifest: restore.read_manifest,
+    protocol.ListSnapshots: listing.list_snapshots,
+    protocol.ReadManifest: listing.read_manifest,
     protocol.Restore: restore.run,
     protocol.Check: maintenance.check,
 }

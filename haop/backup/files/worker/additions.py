@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 
-from haop.backup.files.code_files import is_code
+from haop.backup.files.file_kinds import is_code
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.protocol import Restore
 from haop.backup.files.worker.inventory import SQLITE_JOURNALS

@@ -3,26 +3,17 @@
 So an interrupted restore leaves no half file, which the next one would have to keep.
 """
 
-import errno
-import filecmp
-import json
 import os
-import re
 import shutil
-import stat
-from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 
 from haop.application.mount_names import COMPOSE_FOLDER
-from haop.backup.files.code_files import is_code
-from haop.backup.files.manifest import MANIFEST, Manifest, sqlite_copy_path
+from haop.backup.files.file_kinds import is_code, is_read_by_compose, may_be_recovery_file
+from haop.backup.files.manifest import sqlite_copy_path
 from haop.backup.files.protocol import (
-    REPLACES,
     STAGING,
     WORK,
-    Listing,
-    ListSnapshots,
     Placement,
     ReadManifest,
     Restore,
@@ -30,32 +21,10 @@ from haop.backup.files.protocol import (
 )
 from haop.backup.files.worker import additions
 from haop.backup.files.worker.inventory import SQLITE_JOURNALS
+from haop.backup.files.worker.listing import read_manifest
+from haop.backup.files.worker.merging import is_folder, merge
 from haop.backup.files.worker.restic import Restic, literal
-from haop.core.state.record import converted
-from haop.errors import HaopError
 from haop.system import programs
-
-_OF_COMPOSE = re.compile(r"/(\.env[^/]*|[^/]*\.(env|ya?ml))")
-
-
-def list_snapshots(restic: Restic, job: ListSnapshots) -> Listing:
-    """List the snapshots, with the manifest of the last one before the target: that spares a further container."""
-    listed, manifests = restic.snapshots(), {}
-    replaced = {each.tags.get(REPLACES) for each in listed}
-    snapshots = [each for each in listed if each.id not in replaced]
-    if earlier := [each.id for each in snapshots if job.time is None or each.ended <= job.time]:
-        with suppress(HaopError):  # the restore may choose another snapshot, which is not damaged
-            manifests[earlier[-1]] = read_manifest(restic, ReadManifest(earlier[-1]))
-    return Listing(tuple(snapshots), manifests)
-
-
-def read_manifest(restic: Restic, job: ReadManifest) -> Manifest:
-    file = Path(WORK, "manifest.json")
-    restic.run("dump", job.snapshot, MANIFEST, f"--target={file}")
-    try:
-        return converted(json.loads(file.read_bytes()), Manifest)
-    except ValueError as error:
-        raise HaopError(f"the snapshot's manifest cannot be read: {error}") from error
 
 
 def run(restic: Restic, job: Restore) -> RestoredFiles:
@@ -84,7 +53,7 @@ def run(restic: Restic, job: Restore) -> RestoredFiles:
 
 def _prepare_staging(staging: Path, attempt: str | None) -> None:
     """Create the folder for downloads. Those of the same attempt stay, and restic verifies them."""
-    if not (attempt and (staging / attempt).is_dir() and _is_folder(staging) and staging.stat().st_uid == 0):
+    if not (attempt and (staging / attempt).is_dir() and is_folder(staging) and staging.stat().st_uid == 0):
         shutil.rmtree(staging, ignore_errors=True)
         staging.mkdir(mode=0o700)
 
@@ -106,7 +75,7 @@ class _MountRestore:
         self._add_uploads([each for each in uploads if PurePosixPath(each).is_relative_to(self._wanted)])
         for path in (self._staged("files", self._path / each) for each in self._placement.closed):
             if os.path.lexists(path) and path.parent.resolve() == path.parent:  # the data directory has moved since
-                shutil.rmtree(path) if _is_folder(path) else path.unlink()
+                shutil.rmtree(path) if is_folder(path) else path.unlink()
         return os.path.lexists(self._staged("files", self._wanted))
 
     def install(self, result: RestoredFiles) -> None:
@@ -126,7 +95,7 @@ class _MountRestore:
             inner = (each for each in job.manifest.database_paths if PurePosixPath(each).is_relative_to(self._path))
             whole = {self._staged("files", each) for each in inner} | {top / ".git"}
             result.kept += self._additional_code(top, target)
-        result.kept += _merge(top, target, whole)
+        result.kept += merge(top, target, whole)
 
     def _additional_code(self, top: Path, target: Path) -> Iterator[str]:
         """Yield the code in the snapshot's folders that the snapshot lacks, such as a later migration."""
@@ -171,7 +140,7 @@ class _MountRestore:
         self._download(self._job.following, str(self._path), "uploads", f"--include-file={file}")
         additions.keep_only(top, {str(self._staged("uploads", each)) for each in paths}, self._job.until)
         if top.is_dir() and any(top.iterdir()):
-            _merge(top, self._staged("files", self._path), ())
+            merge(top, self._staged("files", self._path), ())
 
     def _give_to_operator(self, top: Path) -> None:
         """Give the former operator's files to this one, except in a mount whose service runs as that user."""
@@ -181,14 +150,14 @@ class _MountRestore:
             if (status := os.lstat(path)).st_uid == old.user:
                 mount = old.mount_of(self._placement.path + path.removeprefix(str(top)))
                 # Compose must be able to read its files, which root always can.
-                is_needed = job.user and _OF_COMPOSE.fullmatch(path.removeprefix(str(top)))
+                is_needed = job.user and is_read_by_compose(path.removeprefix(f"{top}/"))
                 is_unused = mount.location.startswith("/") and old.user not in mount.users
                 if is_unused or (mount.name == COMPOSE_FOLDER and is_needed):
                     os.lchown(path, job.user, job.group if status.st_gid == old.group else -1)
 
     def _restore_attributes(self, top: Path, target: Path) -> None:
         """Give an empty folder the mount's owner, mode and ACL. The Compose folder stays the operator's."""
-        if all(each.name == STAGING or each.match("*recovery*.env") for each in target.iterdir()):
+        if all(each.name == STAGING or may_be_recovery_file(each.name) for each in target.iterdir()):
             status, job = top.stat(), self._job
             is_compose_folder = job.manifest.mount_of(self._placement.path).name == COMPOSE_FOLDER
             os.chown(target, job.user if is_compose_folder and job.user else status.st_uid, status.st_gid)
@@ -204,53 +173,3 @@ def _has_same_pages(first: Path, second: Path) -> bool:
             if not chunk:
                 return True
     return False
-
-
-def _merge(source: Path, target: Path, whole: Collection[Path]) -> list[str]:
-    """Move what `target` lacks into it, and return the paths that exist with other content.
-
-    The folders of `whole` are those of databases, whose files must not be mixed with another's; nor must git's.
-    """
-    if not os.path.lexists(target):
-        _move(source, target)
-        return []
-    if not (_is_folder(source) and _is_folder(target)):
-        return [] if _is_same(source, target) else [str(target)]
-    if source in whole and not _is_part_of(target, source):
-        return [] if source.name == ".git" else [str(target)]  # a checkout has its own
-    if not any(target.iterdir()):  # as Docker has created it
-        os.lchown(target, source.stat().st_uid, source.stat().st_gid)
-        shutil.copystat(source, target)
-    return [path for child in [*source.iterdir()] for path in _merge(child, target / child.name, whole)]
-
-
-def _move(source: Path, target: Path) -> None:
-    os.chdir(target.parent)
-    if Path.cwd() != target.parent:  # the running application must not lead root's write into another mount
-        raise HaopError(f"the folder {target.parent.name} has become a symbolic link")
-    try:
-        source.rename(target.name)
-    except OSError as error:
-        if error.errno != errno.EXDEV:
-            raise
-        programs.run(("mv", "--no-clobber", "--no-target-directory", "--", str(source), target.name), timeout=None)
-
-
-def _is_folder(path: Path) -> bool:
-    return stat.S_ISDIR(path.lstat().st_mode)
-
-
-def _is_same(first: Path, second: Path) -> bool:
-    kinds = {stat.S_IFMT(each.lstat().st_mode) for each in (first, second)}
-    if kinds == {stat.S_IFLNK}:
-        return first.readlink() == second.readlink()
-    return len(kinds) == 1 and (kinds != {stat.S_IFREG} or filecmp.cmp(first, second))
-
-
-def _is_part_of(present: Path, staged: Path) -> bool:
-    """Return whether a folder has nothing else than the staged one, as after an interrupted restore."""
-    pairs = ((each, staged / each.name) for each in present.iterdir() if each.name != STAGING)
-    return all(
-        os.path.lexists(other) and _is_same(one, other) and (not _is_folder(one) or _is_part_of(one, other))
-        for one, other in pairs
-    )
