@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
-from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import connect, translate_errors
 from haop.clients.docker.listing import Entry
 from haop.core.operations.init import name_from
@@ -90,5 +90,5 @@ def _is_archived(entry: Entry) -> bool:
     """Return whether a backup service of haop receives the container's WAL."""
     with suppress(HaopError):  # the checks of `haop protect` say why
         if entry["State"] == "running":
-            return ARCHIVE in ServerFacts.read(ContainerClient(Containers("", None), entry["Id"])).senders
+            return ARCHIVE in ServerFacts.read(ContainerClient(Docker(), entry["Id"])).senders
     return False

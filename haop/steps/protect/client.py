@@ -10,6 +10,7 @@ from haop.application.data_directory import DataDirectory
 from haop.backup.config import Archive
 from haop.clients.docker import listing, swarm
 from haop.clients.docker.containers import Containers
+from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
 from haop.core.project import Project
 from haop.errors import HaopError, Refused
@@ -82,10 +83,10 @@ class WithUsersContainer(Containers):
 class ContainerClient:
     """Runs programs in one running container."""
 
-    def __init__(self, containers: Containers, reference: str, admin_password: str = "") -> None:
+    def __init__(self, docker: Docker, reference: str, admin_password: str = "") -> None:
         from haop.steps.adoption.container import OldContainerClient  # noqa: PLC0415 - `haop status` mostly needs none
 
-        self.docker = OldContainerClient(containers.client)
+        self.docker = OldContainerClient(docker.client)
         self.container = self.docker.find(reference)
         self._admin_password = admin_password
 
