@@ -159,7 +159,8 @@ class Snapshot:
     @property
     def findings(self) -> tuple[Finding, ...]:
         """The findings of `haop status`, and the hazards."""
-        return (*self._status_findings, *(slow.hazards if (slow := self._current_slow) else ()))
+        own = (each for each in self._status_findings if each.code != _COLLATION)  # the hazards have it
+        return (*own, *(slow.hazards if (slow := self._current_slow) else ()))
 
     @property
     def _expected(self) -> Expected:

@@ -60,7 +60,7 @@ def test_hazards_raise_alerts_until_they_are_repaired(folder, haop):
         on_primary("ALTER SYSTEM SET fsync = off", "SELECT pg_reload_conf()")
         wanted = ({"not-durable", "hba-broken", "collation-changed"}, True)
         wait_until(lambda: observe(sampler) == wanted, deadline=30, waiting_for="the three findings")
-        assert sampler.snapshot().assessment.health == "healthy", "the health is that of haop status"
+        assert sampler.snapshot().assessment.health == "degraded", "of the three, haop status has the collation"
 
         with patch.object(examine, "server_facts", side_effect=ConnectionFailed("timeout")):
             assert observe(sampler) == ({"not-examined"}, False)

@@ -1,7 +1,7 @@
 """The rules for servers that work today, but lose data or do not start at the next failure. Pure.
 
 `haop doctor` prints these findings, and the guard raises an alert for the errors. `haop status` does not gather their
-facts, which cost two more connections to each node.
+facts, which cost two more connections to each node; only `collations.py` has a part of them.
 """
 
 from collections.abc import Iterator, Mapping
@@ -29,14 +29,18 @@ def of_servers(spec: ClusterSpec, servers: Mapping[str, ServerFacts], primary: s
         if spec.deployment.manages_nodes:
             yield from _replication(spec, node, server, servers.get(primary or ""))
             yield from _replication_access(spec, node, server)
-        for name in server.collations:
-            yield Finding(
-                code="collation-changed",
-                severity=Severity.ERROR,
-                node=node,
-                message=f"the collation version of {name} has changed on {node}: its indexes may be wrong",
-                hint=_collation_hint(name, spec.database),
-            )
+        yield from (of_collation(spec, node, change) for change in server.collations)
+
+
+def of_collation(spec: ClusterSpec, node: str, change: str) -> Finding:
+    """Return the finding for a changed collation, given as a row of collations.sql."""
+    return Finding(
+        code="collation-changed",
+        severity=Severity.ERROR,
+        node=node,
+        message=f"the collation version of {change} has changed on {node}: its indexes may be wrong",
+        hint=_collation_hint(change, spec.database),
+    )
 
 
 def _collation_hint(change: str, database: str) -> str:

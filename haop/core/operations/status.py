@@ -15,6 +15,7 @@ from haop.core.cluster import (
     adopted_volume,
     busy_clients,
     capacity,
+    collations,
     disks,
     missing_resources,
     stopped_services,
@@ -139,6 +140,7 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     of_servers: _Examinations = {
         "the access of the roles": partial(access.findings, cluster, status),
         **of_disks,
+        "the collations": partial(collations.findings, cluster, status),
         "the folder": partial(desired_configuration.findings, cluster.project),
         "the capacity": partial(capacity.findings, cluster, status),
     }
