@@ -15,7 +15,7 @@ from contextlib import contextmanager
 
 from benchmarks.figures import Cell, record
 from benchmarks.survival import faults
-from benchmarks.survival.deployments import DEPLOYMENTS, Plain, WithHaop
+from benchmarks.survival.deployments import DEPLOYMENTS, SCALE, Plain, WithHaop
 from benchmarks.survival.machine import three_machines
 from benchmarks.survival.memory import idle_mebibytes
 from benchmarks.survival.rates import rates
@@ -29,7 +29,7 @@ _FAULTS = {
     "hang": (faults.hang, 3),
     "lost": (faults.lose_machine, 1),
 }
-_SCALE, _ROUNDS = 10, 5  # of pgbench: 150 MB
+_ROUNDS = 5  # of pgbench
 
 
 class Progress:
@@ -60,7 +60,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the hosts are removed
     for column in options.columns:
         with progress.part(f"--columns {column}"), three_machines() as machines:
-            deployment = DEPLOYMENTS[column](machines, 1 if options.trial else _SCALE)
+            deployment = DEPLOYMENTS[column](machines, 1 if options.trial else SCALE)
             deployment.set_up()
             for row in sorted(set(options.rows), key=_ROWS.index):
                 deployment.await_health()

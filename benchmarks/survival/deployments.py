@@ -8,10 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks.side import TABLE
 from benchmarks.survival.machine import BACKUPS, COMMAND_SECONDS, Machine
+from haop.model.lsn import Lsn
 from haop.restore.nodes import WRITABLE
 from haop.system.waiting import wait_until
 from tests.journeys.owner import Shell
 
+SCALE = 10  # of pgbench: 150 MB
 _CLUSTER = "shop-ha"
 _DUMP = f"{BACKUPS}/shop.dump"
 _IN_DB = "docker compose exec -T db"
@@ -71,9 +73,16 @@ class WithHaop(Plain):
         self.first.haop("backup")
 
     def restore_table(self) -> None:
-        (commit,) = re.findall(r"(?m)^ *(\S+) .* dropped public\.gaps", self.first.haop("backup", "changes"))
-        printed = self.first.haop("restore", "--table", "public.gaps", "--before", commit)
+        self.first.haop("restore", "table", "public.gaps", "--before", self._commit_of_drop(), "--yes")
+
+    def restore_table_by_file(self) -> None:
+        """As with 0.5.0, whose restore ends with a third command."""
+        printed = self.first.haop("restore", "--table", "public.gaps", "--before", self._commit_of_drop())
         self.first.haop(*shlex.split(printed.splitlines()[-1])[1:])
+
+    def _commit_of_drop(self) -> str:
+        commits = re.findall(r"(?m)^ *(\S+) .* dropped public\.gaps", self.first.haop("backup", "changes"))
+        return str(max(commits, key=Lsn.parse))
 
 
 class OneMachine(WithHaop):

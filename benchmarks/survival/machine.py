@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache
 from itertools import count
+from pathlib import Path
 from typing import Any
 
 import psutil
@@ -18,7 +19,7 @@ from benchmarks.survival import name_server
 from haop.backup.config import Offsite
 from haop.core.engines.patroni.services import ETCD_IMAGE, PROXY_IMAGE
 from haop.system.waiting import wait_until
-from tests import support
+from tests import checkout, support
 from tests.core.hosts import lab
 from tests.core.hosts.support import image
 from tests.journeys.account import BOOT, Account
@@ -60,9 +61,12 @@ class Machine(Account):
         super().__init__(host, "ops", 1000, "shop")
         self.create()
         self.install()
-        self.run(self.python, "-m", "compileall", "-q", str(self.home / "haop/haop"))  # as an installer does
         self.file(BACKUPS).mkdir()
         self.own(BACKUPS)
+
+    def install(self, source: Path = checkout.ROOT) -> None:
+        super().install(source)
+        self.run(self.python, "-m", "compileall", "-q", str(self.home / "haop/haop"))  # as an installer does
 
     @property
     def login(self) -> tuple[str, ...]:
