@@ -1,6 +1,7 @@
 """The ways to get data back from the backups.
 
-Begin with `request.py`. Each restore is such a request, goes through `preflight.py`, and ends with an outcome of `outcome.py`.
+Begin with `request.py`. Each restore is such a request, goes through `preflight.py`, and ends with an
+outcome of `outcome.py`.
 
 - A part of the data: `rows/` undoes commits, `tables/` brings tables back, and `file.py` a file.
 - All data: `cluster.py` replaces them, `nodes.py` restores nodes that have none, `copy.py` makes a new project, and

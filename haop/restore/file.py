@@ -1,4 +1,4 @@
-"""`haop restore --path`: brings back one file or folder, beside the present one."""
+"""`haop restore file`: brings back one file or folder, beside the present one."""
 
 import os
 from collections.abc import Iterator
@@ -18,6 +18,7 @@ from haop.backup.files.jobs import SharedContainer
 from haop.backup.files.layout import Layout
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application
+from haop.backup.files.protocol import RestoredFiles
 from haop.backup.files.records import Selection
 from haop.backup.files.restore import Place
 from haop.backup.files.task import latest_selection, repository_of
@@ -30,6 +31,9 @@ from haop.core.project.names import ID_KEY
 from haop.errors import HaopError, Refused
 from haop.guard import config as guard
 from haop.model.hint import Hint
+from haop.restore.checks import snapshot
+from haop.restore.outcome import Check, Remark, Verdict
+from haop.restore.preflight import Preflight
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
 
@@ -49,19 +53,60 @@ class PathRestore:
     def __str__(self) -> str:
         return f"{self.text} from the snapshot of {choice.moment(self.chosen.snapshot.began)}"
 
-    def run(self, progress: Progress) -> str:
-        """Restore the path, and return where it is. Refuses a path that the snapshot lacks."""
+    @property
+    def problems(self) -> list[str]:
+        """Why the snapshot may lack files of this path."""
+        return snapshot.problems_of(self.manifest, self.place.mount, self.place.only)
+
+    @property
+    def fuller_at(self) -> float | None:
+        """The time of the last snapshot before the path's mount was emptied; None if it was not."""
+        times = (snapshot.last_full(self.chosen, self.manifest, each) for each in self.problems)
+        return max(filter(None, times), default=None)
+
+    def check(self, checks: Preflight, target: Target) -> None:
+        """Check the snapshot for a whole mount. Only the restore shows whether an inner path is a file or a folder.
+
+        Raises:
+            Refused: the latest state of a mount is asked for, and that mount was emptied.
+        """
+        if self.place.only:
+            return
+        if (at := self.fuller_at) and target == Target():
+            emptied = snapshot.file_command(self.text, self.chosen.snapshot.ended)
+            hint = "get the files of before that: " + snapshot.file_command(self.text, at)
+            raise Refused(
+                f"the latest snapshot of {self.text} is not complete: {'; '.join(self.problems)}",
+                hint=hint + "; for the latest ones nevertheless: " + emptied,
+            )
+        checks.run(Check.SNAPSHOT, lambda: snapshot.of_path(self.chosen, self.manifest, self.problems, self.text))
+
+    def run(self, checks: Preflight, progress: Progress) -> list[str]:
+        """Restore the path, and return where it is, and how many files. Refuses a path that the snapshot lacks."""
         place = self.place
         done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
         if not done.found:
             hint = "check the path; for a deleted file, name a time at which it existed: --to-time"
+            if at := self.fuller_at:
+                hint = "its mount was emptied; look before that: " + snapshot.file_command(self.text, at)
             raise Refused(f"cannot restore {self}: it has no such path", hint=hint)
         if done.kept:
             raise HaopError(f"{done.kept[0]} is in the way", hint="restore that path as a whole")
         inner = PurePosixPath(place.only).with_name(place.other_name) if done.has_other_name else place.only
+        where = str(Path(place.location, inner))
         if place.is_volume:
-            return f"{inner} in the volume {place.location}" if inner else f"the volume {place.location}"
-        return str(Path(place.location, inner))
+            where = f"{inner} in the volume {place.location}" if inner else f"the volume {place.location}"
+        checks.run(Check.SNAPSHOT, lambda: self._remarks(done))
+        return [f"{self} as {where}", *([f"{done.files:,} file{'s' * (done.files != 1)}"] if done.is_folder else [])]
+
+    def _remarks(self, done: RestoredFiles) -> Iterator[Remark]:
+        # A single file that has come back is whole, whatever became of its neighbours.
+        problems = [each for each in self.problems if done.is_folder or self.place.only in each]
+        yield from snapshot.of_path(self.chosen, self.manifest, problems, self.text)
+        if not (done.files or problems) and (fuller := self.chosen.fuller):
+            hint = "look there: " + snapshot.file_command(self.text, fuller.ended)
+            yield Remark(Verdict.MISSING, f"{self.text} has no file in this snapshot; an earlier one is fuller", hint)
+        yield from (Remark(Verdict.NOTE, each) for each in self.chosen.uncertainties())
 
 
 @contextmanager
@@ -71,7 +116,7 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
     The plan can run during the block.
     """
     if not text.strip():
-        raise Refused("--path: no path is named", hint="for example: --path ./uploads/logo.png")
+        raise Refused("no path is named", hint="for example: ./uploads/logo.png")
     application = Application.of(cluster.project)
     if not (application and Archive.name in cluster.project.spec.sidecars):
         raise _no_snapshot_error()
@@ -85,7 +130,8 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
         place, only = _find(text, base, [_as_today(each, today) for each in restore.places(manifest, site)])
         if any(is_in(str(PurePosixPath(place.location, only)), each) for each in _database_paths(today)):
             raise Refused(
-                f"--path: {text} belongs to PostgreSQL's data", hint="to restore the database, leave out --path"
+                f"{text} belongs to PostgreSQL's data",
+                hint=Hint("to restore the database: haop restore cluster", "restore"),
             )
         stamp = f"{SYSTEM_CLOCK.now().astimezone():%Y%m%d-%H%M%S}"
         other_name = name_beside(Path(place.location, only).name, stamp)
@@ -156,9 +202,7 @@ def _find(text: str, base: Path, places: list[Place]) -> tuple[Place, str]:
             if is_in(candidate, place.location) and (candidate == place.location or not place.mount.is_file):
                 return place, candidate.removeprefix(place.location).lstrip("/")
     names = ", ".join(each.mount.name if each.is_volume else each.location for each in places)
-    raise Refused(
-        f"--path: {path} is not backed up", hint=f"name a path of this machine, not of a container, in: {names}"
-    )
+    raise Refused(f"{path} is not backed up", hint=f"name a path of this machine, not of a container, in: {names}")
 
 
 def _exists(place: Place) -> bool:

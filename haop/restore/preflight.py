@@ -81,7 +81,8 @@ class Preflight:
     def check_plan(self, cluster: Cluster, recovery: Recovery, node: str) -> None:
         """Check the planned recovery of a whole cluster, whose data go to `node` of `cluster`."""
         self._node = node
-        self.run(Check.ROOM, lambda: room.for_recovery(cluster, node, recovery))
+        if not self._is_former_spelling:  # there the recovery's own refusal keeps its exit code
+            self.run(Check.ROOM, lambda: room.for_recovery(cluster, node, recovery))
         if self.kind is Kind.CLUSTER:
             self.run(Check.PUBLICATIONS, lambda: publications.of_lost_slots(cluster))
         if self.kind in {Kind.CLUSTER, Kind.FROM_BACKUP}:
@@ -130,6 +131,15 @@ class Preflight:
     def note(self, message: str, hint: str | None = None) -> None:
         """Record something that changes no exit code, such as a loss that the plan has announced."""
         self._add(Remark(Verdict.NOTE, message, hint))
+
+    def warned_of(self, remark: Remark) -> None:
+        """Record a doubt that the operator has read as a warning. A former spelling has always gone on with code 0."""
+        self._add(replace(remark, verdict=Verdict.NOTE) if self._is_former_spelling else remark)
+
+    @property
+    def is_amiss(self) -> bool:
+        """Whether something is missing or unknown so far."""
+        return any(each.verdict is not Verdict.NOTE for each in self.remarks)
 
     @property
     def is_safe_to_start(self) -> bool:

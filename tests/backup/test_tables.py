@@ -349,7 +349,7 @@ def test_omitted_objects_are_listed_and_no_role_gains_privileges(shared: Cluster
         "owners (now shop): guest, postgres",
         "policies: mine on said.files",
         "row-level security: said.files",
-        "rows of other roles' tables (ask for them with --table): said.secret",
+        "rows of other roles' tables (name them in the command): said.secret",
         "rules: never on said.files",
         "SECURITY DEFINER: said.who",
         "triggers: lazy on said.files",

@@ -14,6 +14,8 @@ from haop.backup.repository import Repository, local_time
 from haop.model.lsn import Lsn
 from haop.model.text import elapsed_seconds
 
+DAMAGED = "this snapshot was damaged: some of its files are missing or incomplete"
+
 
 @dataclass(frozen=True, slots=True)
 class Choice:
@@ -32,9 +34,13 @@ class Choice:
 
     def remarks(self) -> Iterator[str]:
         """Yield how the files may differ from those at the target."""
-        began, until = self.snapshot.began, self.until
         if REPAIRED in self.snapshot.tags:
-            yield "this snapshot was damaged: some of its files are missing or incomplete"
+            yield DAMAGED
+        yield from self.uncertainties()
+
+    def uncertainties(self) -> Iterator[str]:
+        """Yield what the time between the snapshot and the target means."""
+        began, until = self.snapshot.began, self.until
         if self.is_exact:
             return
         if self.is_late:

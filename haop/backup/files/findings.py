@@ -75,7 +75,7 @@ def emptied_hint(lost: Contents, where: str = "") -> Hint:
     time = f'"{moment(lost.at)}"' if lost.at else "TIME"
     restore = Hint(
         f"to get a copy of the files, in the application's folder {where or 'run: '}haop restore "
-        f"--path {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
+        f"file {shlex.quote(lost.name)} --to-time {time}; once they are back in place, or if you do not need them: "
         "haop acknowledge",
         "restore",
     )

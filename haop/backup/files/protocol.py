@@ -165,3 +165,5 @@ class RestoredFiles:
     found: bool = False  # whether the snapshots have anything for the placements
     kept: list[str] = field(default_factory=list)  # paths of the container that have other content, or additional code
     has_other_name: bool = False
+    files: int = 0  # and links, that the snapshots have for the placements
+    is_folder: bool = False  # the wanted path of the last placement

@@ -1,6 +1,6 @@
 """The last screen of every restore, and the plan of a dry run."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
 from haop.cli.output import Document, Part, Result, styled
@@ -8,6 +8,7 @@ from haop.model.text import one_line
 from haop.restore.outcome import Remark, RestoreOutcome, Verdict, by_verdict
 from haop.restore.preflight import Preflight
 
+_SCHEMA = "haop.restore/1"
 _STYLES = {Verdict.NOTE: "", Verdict.UNKNOWN: "yellow", Verdict.MISSING: "yellow"}
 
 
@@ -19,25 +20,36 @@ def result(outcome: RestoreOutcome, *, status: Result | None = None) -> Result:
     text, document, exit_code = status or Result()
 
     def whole() -> Document:
-        return {**((document() if callable(document) else document) or {}), "outcome": outcome.document()}
+        details = (document() if callable(document) else document) or {}
+        return {"schema": _SCHEMA, **details, "outcome": outcome.document()}
 
     return Result(chain(text, _lines(outcome)), whole, exit_code or outcome.exit_code)
+
+
+def before_file(outcome: RestoreOutcome, text: Iterable[Part]) -> Result:
+    """Return the outcome of a restore that stops before its SQL file. The text ends with the next step, for scripts."""
+    return Result(text, {"schema": _SCHEMA, "outcome": outcome.document()}, outcome.exit_code)
 
 
 def plan(checks: Preflight, lines: Sequence[str]) -> Result:
     """Return what a restore would do, with the remarks of its preflight so far."""
     text = [f"plan: {lines[0]}"] if len(lines) == 1 else ["plan:", *(f"  {each}" for each in lines)]
-    document = {"kind": checks.kind.value, "plan": [*lines], "preflight": by_verdict(checks.remarks)}
+    document = {
+        "schema": "haop.restore-plan/1",
+        "kind": checks.kind.value,
+        "plan": [*lines],
+        "preflight": by_verdict(checks.remarks),
+    }
     return Result([*text, *remarks(checks.remarks)], document)
 
 
-def remarks(found: Sequence[Remark], *, without_hint: str | None = None) -> Iterator[Part]:
-    """Yield the lines of remarks, the gravest last."""
+def remarks(found: Sequence[Remark], *, without_hint: str | None = None, err: bool = False) -> Iterator[Part]:
+    """Yield the lines of remarks, the gravest last; with `err` for standard error."""
     for verdict, style in _STYLES.items():
         for each in (each for each in found if each.verdict is verdict):
-            yield styled(f"{verdict}: {one_line(each.message)}", style)
+            yield styled(f"{verdict}: {one_line(each.message)}", style, err=err)
             if each.hint and each.hint != without_hint:
-                yield f"  {one_line(each.hint)}"
+                yield styled(f"  {one_line(each.hint)}", err=err)
 
 
 def _lines(outcome: RestoreOutcome) -> Iterator[Part]:

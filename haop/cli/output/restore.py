@@ -1,14 +1,13 @@
-"""The results of `haop restore`, `copy` and `up --from-backup`."""
+"""The results of `haop restore table`."""
 
 import shlex
 from collections.abc import Iterator, Sequence
-from functools import partial
+from itertools import dropwhile
 
 from haop.backup.identifiers import quoted
 from haop.backup.recovery import Recovery
-from haop.cli.output import Part, Result, styled
+from haop.cli.output import Part, styled
 from haop.cli.output.changes import table_options
-from haop.cli.output.console import warn
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
 from haop.restore.tables.command import folder_option, psql_command
@@ -17,55 +16,81 @@ from haop.restore.tables.originals import Original
 from haop.restore.tables.restore import RestoredTables
 from haop.restore.tables.selection import TableSelection
 
+_NEXT = "Next, "
 _NAMES_SHOWN = 20
 _TABLES_LISTED = 3
 _KINDS_SHOWN = ("dependent views", "foreign keys", "grants", "policies", "triggers")
 
 
-def recovered(recovery: Recovery, *, shown: Sequence[str] = (), err: bool = False) -> Result:
-    """Return the line that says what was restored, after the warnings that are not `shown` yet.
-
-    With `err`, it goes to standard error.
-    """
-    warnings = [partial(warn, remark, None) for remark in recovery.remarks if remark not in shown]
-    choice = recovery.choice
-    return Result([*warnings, styled(f"restored {choice.summary}, from backup {choice.backup.id}", err=err)])
-
-
 def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery) -> str:
     """Return the line that a dry run of a table restore prints."""
     what = selection if selection.database == spec.database else f"{selection} of the database {selection.database}"
-    return f"plan: copy {what} from {recovery.choice.summary}, with backup {recovery.choice.backup.id}"
+    return f"copy {what} from {recovery.choice.summary}, with backup {recovery.choice.backup.id}"
 
 
-def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> Result:
+def source(recovery: Recovery) -> str:
+    """Return the state that a recovery has reached, and its backup."""
+    return f"{recovery.choice.summary}, from backup {recovery.choice.backup.id}"
+
+
+def copies(restored: RestoredTables) -> list[str]:
+    """Return a line for the copy of each table."""
+    return [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
+
+
+def tables(spec: ClusterSpec, selection: TableSelection, restored: RestoredTables) -> list[str]:
     """Return what was restored, what was left out, and what will remain to clean up."""
-    lines = [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]
+    lines = copies(restored)
     if selection.database != spec.database or selection.role:
         lines.append(f"  in the database {selection.database}, owned by {restored.owner}")
     lines += _contents(restored)
     if len({table.owner for table, _ in restored.tables if table.asked}) > 1 and not selection.role:
         lines.append("  to keep their owners, triggers and grants, restore each owner's tables separately")
-    return Result([*lines, *_remains(restored)])
+    return [*lines, *_remains(restored)]
 
 
-def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> Result:
-    """Return the last lines of a table restore, which end with the one next step.
+def gaps(restored: RestoredTables) -> list[str]:
+    """Return a warning for each requested table that lacks rows."""
+    lacking = (table for table, _ in restored.tables if table.asked and table.gaps)
+    return [f"{table.schema}.{table.name} lacks the rows of {_abbreviate(table.gaps)}" for table in lacking]
 
-    The exit code is 3 if a requested table lacks rows.
-    """
-    warnings = [
-        partial(warn, f"{table.schema}.{table.name} lacks the rows of {_abbreviate(table.gaps)}", None)
-        for table, _ in restored.tables
-        if table.asked and table.gaps
+
+def moved(restored: RestoredTables) -> list[str]:
+    """Return the objects that have moved back, the tables with their rows."""
+    counts = {table.key: count for table, count in restored.tables}
+    subjects = restored.moves.subjects
+    lines = [
+        each.former_name
+        + (f" with {counts[each.key]:,} row{'s' * (counts[each.key] != 1)}" if each.key in counts else "")
+        for each in subjects[:_NAMES_SHOWN]
     ]
-    lines = [*warnings, "", *_not_moving(restored), *_next(project, selection, restored)]
-    return Result(lines, exit_code=3 if warnings else 0)
+    return [*lines, *([f"{more} further objects"] if (more := len(subjects) - len(lines)) else [])]
 
 
-def _not_moving(restored: RestoredTables) -> Iterator[str]:
+def returning(restored: RestoredTables) -> str:
+    """Return the objects that a move back brings back."""
+    assert restored.move_back
+    subjects, steps = restored.moves.subjects, restored.move_back.steps
+    names = _former_names(subjects, limit=3)
+    if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in steps)]:
+        names += f" with {'its' if len(subjects) == 1 else 'their'} {', '.join(kinds)}"
+    return names
+
+
+def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> tuple[list[Part], str | None]:
+    """Return the last lines of a restore that moves nothing back, and the one next step with which they end."""
+    lines = [*not_moving(restored), *_next(project, selection, restored)]
+    step = [*dropwhile(lambda line: not line.startswith(_NEXT), lines)]
+    text = " ".join(each.strip() for each in step).removeprefix(_NEXT)
+    return ["", *(styled(each, "bold") if each in step[:2] else each for each in lines)], text or None
+
+
+def not_moving(restored: RestoredTables) -> Iterator[str]:
+    """Yield why some requested objects do not move back."""
     for each in restored.moves.staying:
-        if each.kind != "TABLE":
+        if each.renamed_to:
+            yield f"{each.former_name} was only renamed, to {each.renamed_to}, so the copy is only for comparison."
+        elif each.kind != "TABLE":
             yield f"{each.former_name} does not move back with the copy of its table; if it is gone, create it again."
         elif each.managed_as:
             yield f"{each.former_name} was a {each.managed_as}; its copy is a plain table, and cannot replace it."
@@ -78,44 +103,41 @@ def _not_moving(restored: RestoredTables) -> Iterator[str]:
             yield f"Created again since the target: {_former_names(new)}. To replace them, drop them and restore again."
 
 
-def _next(project: Project, selection: TableSelection, restored: RestoredTables) -> list[Part]:
+def _next(project: Project, selection: TableSelection, restored: RestoredTables) -> list[str]:
     if not (plan := restored.move_back):
-        tables = [each for each in restored.moves.staying if each.kind == "TABLE"]
-        return [styled(f"Next, copy the rows that you need into {_former_names(tables)}.", "bold")] if tables else []
+        names = [each.renamed_to or each.former_name for each in restored.moves.staying if each.kind == "TABLE"]
+        return [f"Next, copy the rows that you need into {_abbreviate(names)}."] if names else []
     subjects, is_one = _former_names(plan.moves.subjects, limit=3), len(plan.moves.subjects) == 1
-    move = psql_command(project, selection.database, plan, restored.file)
-    command = styled(f"  {move}", "bold")
+    command = f"  {psql_command(project, selection.database, plan, restored.file)}"
     if plan.moves.are_gone:
-        if kinds := [kind for kind in _KINDS_SHOWN if any(step.kind == kind and step.name for step in plan.steps)]:
-            subjects += f" with {'its' if is_one else 'their'} {', '.join(kinds)}"
-        return [f"Next, bring back {subjects}:", command]
+        return [f"Next, bring back {returning(restored)}:", command]
     originals = restored.originals
     if originals and not restored.is_latest and all(each.is_same for each in originals):
         return _beside_originals(originals, subjects, is_one=is_one, listing=_listing_command(project, selection)) or [
             f"Without a primary key, so an undo is not possible: {_keyless(originals)}.",
-            styled(f"Next, copy the rows that you need into {subjects}, which keeps all later rows.", "bold"),
+            f"Next, copy the rows that you need into {subjects}, which keeps all later rows.",
             f"Only to give up the later rows and replace {subjects}, run DROP TABLE ... CASCADE, and then:",
-            f"  {move}",
+            command,
         ]
     return [*_why_replace(originals), f"Next, to replace {subjects}, run DROP TABLE ... CASCADE, and then:", command]
 
 
-def _beside_originals(originals: Sequence[Original], subjects: str, *, is_one: bool, listing: str) -> list[Part]:
+def _beside_originals(originals: Sequence[Original], subjects: str, *, is_one: bool, listing: str) -> list[str]:
     """Return the next step for tables that still exist; nothing if only a primary key is missing for an undo."""
     if lost := [f"{each.copy.former_name}.{quoted(name)}" for each in originals for name in each.lost_columns]:
         advice = "Next, add these columns again or correct their types, and copy their values by the primary key"
-        return [styled(f"{advice}: {_abbreviate(lost)}", "bold")]
+        return [f"{advice}: {_abbreviate(lost)}"]
     if wider := [each.copy for each in originals if each.has_more_columns]:
         return [
             f"With new columns, so an undo is not possible: {_former_names(wider)}.",
-            styled(f"Next, copy the values that you need into {subjects}.", "bold"),
+            f"Next, copy the values that you need into {subjects}.",
         ]
     if _keyless(originals):
         return []
     return [
         f"{subjects} still {'exists' if is_one else 'exist'}, so the copy is only for comparison.",
         "Next, undo the commit that changed the rows, which keeps all later work. The list has the command:",
-        styled(f"  {listing}", "bold"),
+        f"  {listing}",
     ]
 
 

@@ -1,22 +1,17 @@
-"""The results of `haop restore --undo`."""
+"""The results of `haop undo`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
-from functools import partial
+from collections.abc import Collection
 
 from haop.backup.changes.model import Kind
-from haop.backup.identifiers import format_table_name
-from haop.cli.output import Part, Result, styled
-from haop.cli.output.console import warn
-from haop.core.project import Project
+from haop.cli.output import Part, styled
 from haop.errors import Refused
 from haop.model.text import one_line
 from haop.restore.rows.changes import Action
-from haop.restore.rows.conflicts import keys_to_parents
 from haop.restore.rows.file import Undo
-from haop.restore.rows.restore import Plan, Prepared
+from haop.restore.rows.finish import Undone
+from haop.restore.rows.restore import Plan
 from haop.restore.rows.scope import Scope
-from haop.restore.tables.command import psql_command
 
 _VERBS = {
     Action.RETURN: "bring back",
@@ -25,10 +20,6 @@ _VERBS = {
     Action.REMOVE: "remove",
 }
 _WRITES = (Kind.TRUNCATED, Kind.DELETED, Kind.UPDATED, Kind.INSERTED)
-_SAME_ROWS = (
-    "if its ids still mean the same rows, as after a restore of that table: drop the foreign keys that refer to it, "
-    "repeat this command, run the undo, and add the keys again"
-)
 
 
 def other_commits(scope: Scope) -> str:
@@ -57,59 +48,41 @@ def without_consent(scope: Scope) -> Refused:
     return Refused("; ".join([other_commits(scope), *repairs(scope)]), hint=hint)
 
 
-def dry_run(plan: Plan) -> str:
+def dry_run(plan: Plan, *, applies: bool) -> str:
     """Return the line that a dry run prints."""
     scope = plan.scope
+    then, during = ("undo", "meanwhile") if applies else ("write the file that undoes", "while that file runs")
     return one_line(
-        f"plan: compare {_tables(scope)} of the database {scope.database} before and after {scope.commits}, with "
-        f"backup {plan.before.choice.backup.id}, and write the file that undoes the differences; writes to "
-        "those tables wait while that file runs"
+        f"compare {_tables(scope)} of the database {scope.database} before and after {scope.commits}, with "
+        f"backup {plan.before.choice.backup.id}, and {then} the differences; writes to those tables wait {during}"
     )
 
 
-def prepared(project: Project, scope: Scope, result: Prepared) -> Result:
-    """Return what the file of the undo will do, and the command that runs it."""
-    lines: list[Part] = []
-    if result.gone:
-        message = f"{', '.join(result.gone)} was dropped or detached since, so its rows are not part of the undo"
-        lines.append(partial(warn, one_line(message), scope.table_restore(scope.tables.values())))
-    if not (undo := result.undo):
-        return Result(
-            [*lines, one_line(f"nothing to undo: {scope.commits} left the rows of {_tables(scope)} the same")]
-        )
-    lines += _reuse_warnings(scope, undo)
-    return Result(
-        [
-            *lines,
-            f"Nothing has changed yet. The undo of {scope.commits} will, in one transaction:",
-            *_effects(scope, undo),
-            *(f"Note: {each}." for each in repairs(scope)),
-            "Writes to these tables wait meanwhile, and their triggers do not fire.",
-            "If later work conflicts with the undo, it lists those rows and changes nothing.",
-            f"What it removes or overwrites is kept in the schema {undo.schema}.",
-            "",
-            "Next, run the undo:",
-            styled(f"  {psql_command(project, scope.database, undo, result.file)}", "bold"),
-        ]
-    )
+def nothing(scope: Scope) -> str:
+    """Return the line that says that the commits have changed no row."""
+    return one_line(f"nothing to undo: {scope.commits} left the rows of {_tables(scope)} the same")
 
 
-def _reuse_warnings(scope: Scope, undo: Undo) -> Iterator[Part]:
-    keys = [key for each in undo.changes for key in keys_to_parents(each)]
-    for tables, what in (
-        (undo.reuse.created, "was created since"),
-        (undo.reuse.restarted, "has lost rows since and may have issued their ids again"),
-    ):
-        if names := sorted({key.parent for key in keys if key.parent_root in tables}):
-            message = f"{', '.join(names)} {what}, so rows that would refer to it again are conflicts"
-            yield partial(warn, one_line(message), _SAME_ROWS)
-    if names := [*map(format_table_name, undo.reuse.doubtful)]:
-        message = (
-            f"{', '.join(names)} has lost rows since; if new rows got their keys, as after setval or from a fixture, "
-            "the undo would take those new rows for the lost ones"
-        )
-        hint = "in that case do not run the undo, and compare with the earlier rows: " + scope.table_restore(names)
-        yield partial(warn, one_line(message), hint)
+def effects(scope: Scope, undo: Undo) -> list[str]:
+    """Return what a prepared undo will do."""
+    return [
+        f"Nothing has changed yet. The undo of {scope.commits} will, in one transaction:",
+        *_effects(scope, undo),
+        *(f"Note: {each}." for each in repairs(scope)),
+        "Writes to these tables wait meanwhile, and their triggers do not fire.",
+        "If later work conflicts with the undo, it lists those rows and changes nothing.",
+        f"What it removes or overwrites is kept in the schema {undo.schema}.",
+    ]
+
+
+def run_it(command: str) -> list[Part]:
+    """Return the last lines of an undo that stops at its file."""
+    return ["", "Next, run the undo:", styled(f"  {command}", "bold")]
+
+
+def conflicts(undone: Undone) -> str:
+    """Return the sentence about an undo that conflicts have stopped."""
+    return one_line(f"later work conflicts with the undo, so nothing was undone; see {', '.join(undone.conflicts)}")
 
 
 def _effects(scope: Scope, undo: Undo) -> list[str]:

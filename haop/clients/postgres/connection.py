@@ -152,6 +152,21 @@ class _AnyBytes(Loader):
         return bytes(data).decode(errors="surrogateescape")
 
 
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """A message of the server."""
+
+    message: str
+    hint: str | None = None
+    is_warning: bool = False
+
+    @classmethod
+    def of(cls, found: psycopg.errors.Diagnostic) -> "Notice":
+        """Return the notice for the fields of a message."""
+        text = ": ".join(filter(None, (found.message_primary, found.message_detail)))
+        return cls(text, found.message_hint, found.severity_nonlocalized == "WARNING")
+
+
 class BoundedConnection(psycopg.Connection[TupleRow]):
     """A connection on which no statement waits longer than `answer_seconds` for a server that does not respond.
 
@@ -178,6 +193,17 @@ class BoundedConnection(psycopg.Connection[TupleRow]):
             self.execute("SET client_encoding = 'SQL_ASCII'")
             for name in ("text", "name", "varchar", '"char"'):
                 self.adapters.register_loader(name, _AnyBytes)
+
+    def run_script(self, statements: str, receive: Callable[[Notice], None]) -> Notice | None:
+        """Run statements until one fails, and return the server's error, if any. `receive` gets the other messages."""
+        self.add_notice_handler(lambda found: receive(Notice.of(found)))
+        try:
+            self.execute(statements.encode())
+        except psycopg.Error as error:
+            if error.diag.severity_nonlocalized != "ERROR":  # the session has ended, perhaps after a commit
+                raise
+            return Notice.of(error.diag)
+        return None
 
     def leave_running(self, statement: str) -> None:
         """Send a statement and disconnect. The server runs the statement until it has something to send."""

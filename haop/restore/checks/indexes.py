@@ -50,5 +50,5 @@ def _broken(index: BrokenIndex) -> Remark:
     return Remark(
         Verdict.MISSING,
         f"the index {index.name} of {index.database} could not be rebuilt, and may miss rows: {index.error}",
-        f"{cause if index.has_duplicates else 'remove the cause'}; then: {command}; then follow: haop status",
+        f"{cause if index.has_duplicates else 'remove the cause'}; then: {command}; then: haop doctor",
     )

@@ -1,7 +1,7 @@
 """Would the restore stop a logical subscriber?
 
 A publication FOR ALL TABLES also covers haop's scratch tables, which no subscriber has: their first row would stop it.
-So in such a database they are filled while they are unlogged, and then made logged. That rewrites them into the WAL,
+So they are filled while they are unlogged, and then made logged. That rewrites them into the WAL,
 which logical decoding skips. No other publication can cover a new schema.
 """
 

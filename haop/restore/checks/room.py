@@ -7,13 +7,15 @@ from collections.abc import Iterator
 
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
-from haop.errors import HaopError, Refused
+from haop.errors import HaopError, NoPrimary, Refused
 from haop.model.finding import Gap
 from haop.model.service import State
 from haop.model.text import size
 from haop.restore.outcome import Remark, Verdict
 
 _MOST_RESERVE = 2 * 2**30
+_USUAL_WAL = 2**30  # the default of max_wal_size; PostgreSQL reuses the files beyond it
+_NEGLIGIBLE = 16 * 2**20  # one WAL segment, which any commit may need
 
 
 def shortage(needed: int, free: int, total: int) -> str | None:
@@ -44,10 +46,19 @@ def on_node(cluster: Cluster, node: str, needed: int, hint: str) -> list[Remark]
     return []
 
 
-def for_rows(cluster: Cluster, node: str, needed: int) -> list[Remark]:
+def for_rows(cluster: Cluster, needed: int) -> list[Remark]:
     """Refuse unless the primary has room for copies of tables that take so many bytes."""
+    if needed < _NEGLIGIBLE:
+        return []
+    if not (primary := cluster.engine.observe().primary):
+        raise NoPrimary("no primary")
     hint = "free some space; or take the rows from a copy on another disk or machine: haop copy FOLDER"
-    return on_node(cluster, node, needed, hint)
+    return on_node(cluster, primary.name, needed, hint)
+
+
+def for_load(tables: int, *, is_rewritten: bool) -> int:
+    """Return the room for loading so many bytes of tables: with their WAL, and twice if the load rewrites them."""
+    return tables * (2 if is_rewritten else 1) + min(tables, _USUAL_WAL)
 
 
 def for_recovery(cluster: Cluster, node: str, recovery: Recovery) -> list[Remark]:

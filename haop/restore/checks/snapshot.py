@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from haop.backup.config import archive_with_files
 from haop.backup.files import emptied
-from haop.backup.files.choice import Choice, moment
+from haop.backup.files.choice import DAMAGED, Choice
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.protocol import REPAIRED
 from haop.backup.files.task import Task
@@ -21,7 +21,7 @@ from haop.restore.outcome import Kind, Remark, Verdict
 def file_command(path: str, at: float) -> str:
     """Return the command that restores a path from the last snapshot that was complete at a time."""
     time = datetime.fromtimestamp(math.ceil(at), UTC).astimezone().isoformat()
-    return Hint(shlex.join(["haop", "restore", "file", path, "--to-time", time]), "restore")
+    return Hint(f"haop restore file {shlex.quote(path)} --to-time {time}", "restore")
 
 
 def problems_of(manifest: Manifest, mount: Mount, only: str) -> list[str]:
@@ -53,7 +53,7 @@ def last_full(chosen: Choice, manifest: Manifest, problem: str) -> float | None:
 def of_path(chosen: Choice, manifest: Manifest, problems: list[str], path: str) -> Iterator[Remark]:
     """Report these problems of a snapshot, with the command for the `path` of an earlier one that is fuller."""
     if REPAIRED in chosen.snapshot.tags:
-        yield Remark(Verdict.UNKNOWN, "the snapshot was damaged: some of its files are missing or incomplete")
+        yield Remark(Verdict.UNKNOWN, DAMAGED)
     for problem in problems:
         at = last_full(chosen, manifest, problem)
         hint = "get the earlier files: " + file_command(path, at) if at else None
@@ -80,12 +80,10 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Rem
     if lacking or not (kind is Kind.FROM_BACKUP or _has_lost_data(cluster)):
         return
     at = (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
-    message = "only the database is restored, and not the application's files"
-    names = [each for each in status.contents if each.is_data and each.at] if status else []
-    commands = [file_command(each.name, each.at) for each in names] or [
-        f"haop restore file PATH --to-time '{moment(at)}'"
-    ]
-    yield Remark(Verdict.NOTE, message, Hint(f"if they are lost too: {'; '.join(commands)}", "restore"))
+    mounts = [(each.name, each.at) for each in status.contents if each.is_data and each.at] if status else []
+    first, *others = (file_command(name, time) for name, time in mounts or [("PATH", at)])
+    hint = "if they are lost too: " + first + "".join(f"; {each}" for each in others)
+    yield Remark(Verdict.NOTE, "only the database is restored, and not the application's files", hint)
 
 
 def _has_lost_data(cluster: Cluster) -> bool:

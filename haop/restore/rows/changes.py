@@ -51,6 +51,13 @@ class Changes:
         """Return the SQL name of one of this table's tables in the restore's schema."""
         return f"{self.schema}.{identifier(f'{self.stem}_{suffix}')}"
 
+    def create(self, suffix: str = "changes") -> str:
+        """Return the beginning of the statement that creates one of those tables, for a later SET LOGGED.
+
+        Rows that were written while it was unlogged reach no logical subscriber.
+        """
+        return f"CREATE UNLOGGED TABLE {self.relation(suffix)}"
+
     def has(self, *actions: Action) -> bool:
         """Return whether there is a row for one of these actions."""
         return any(map(self.counts.get, actions))

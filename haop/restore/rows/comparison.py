@@ -106,6 +106,7 @@ class Comparison:
                 link.execute(_difference(changes, before, after, is_renewed=table.root in scope.renewed).encode())
                 link.execute(f"DROP TABLE {before}, {after}".encode())
                 if (changes := _summarize(link, changes)).counts:
+                    link.execute(f"ALTER TABLE {changes.relation()} SET LOGGED".encode())
                     link.execute(f"ANALYZE {changes.relation()} ({_planned_columns(table)})".encode())
                     link.execute(f"ALTER TABLE {changes.relation()} OWNER TO {identifier(owner)}".encode())
                     found.append(changes)
@@ -161,7 +162,7 @@ def _difference(changes: Changes, before: str, after: str, *, is_renewed: bool) 
         *(f"CASE WHEN {flag} THEN a.c{number} END AS a{number}" for number, flag in flags.items()),
     ]
     return (
-        f"CREATE TABLE {changes.relation()} AS SELECT {', '.join(columns)} FROM {before} AS b FULL JOIN {after} AS a"
+        f"{changes.create()} AS SELECT {', '.join(columns)} FROM {before} AS b FULL JOIN {after} AS a"
         f" ON {matches} WHERE b.ctid IS NULL OR a.ctid IS NULL OR {any_of(differs[c.number] for c in table.writable)}"
     )
 

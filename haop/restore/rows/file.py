@@ -40,6 +40,16 @@ class Undo:
 
 def render(undo: Undo, major: int) -> str:
     """Return the SQL file for psql that takes back the changes."""
+    statements = _statements(undo, major, ":'skip_conflicts'", "\\gset")
+    return query("restore/rows/for_psql").format(commits=undo.commits, schema=undo.schema, transaction=statements)
+
+
+def transaction(undo: Undo, major: int, *, skips_conflicts: bool) -> str:
+    """Return the statements of the file, without those for psql."""
+    return _statements(undo, major, str(skips_conflicts).lower(), ";")
+
+
+def _statements(undo: Undo, major: int, may_skip: str, keep_result: str) -> str:
     changes, by_oid = undo.changes, {each.table.oid: each for each in undo.changes}
     tables = ", ".join(f"ONLY {each.table.sql_name}" for each in changes)
     losing = [each for each in changes if each.has(Action.UPDATE, Action.REMOVE, Action.REPLACE)]
@@ -47,7 +57,8 @@ def render(undo: Undo, major: int) -> str:
     fields = {
         "commits": undo.commits,
         "schema": undo.schema,
-        **frame_fields(undo.schema, undo.owner, "undo", ":'skip_conflicts'"),
+        **frame_fields(undo.schema, undo.owner, "undo", may_skip),
+        "keep_result": keep_result,
         "settings": "\n".join(_settings(undo, major)),
         "search_path": literal(f"{undo.search_path}, pg_temp"),
         "written": _numbers(each.table.oid for each in changes),

@@ -1,4 +1,4 @@
-"""`haop restore --undo`: compares the tables before and after some commits, and writes the file that undoes them."""
+"""`haop undo`: compares the tables before and after some commits, and writes the file that undoes them."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -20,6 +20,9 @@ from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
+from haop.restore.checks import deployment, publications, room
+from haop.restore.outcome import Check
+from haop.restore.preflight import Preflight
 from haop.restore.rows import conflicts, file, reuse, scope
 from haop.restore.rows.changes import Action, Changes
 from haop.restore.rows.comparison import ColumnsChanged, Comparison, dump_script
@@ -59,14 +62,14 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """The result of `haop restore --undo`."""
+    """The result of `haop undo`."""
 
     undo: Undo | None  # None: the tables are the same before and after
     file: Path
     gone: Sequence[str]  # the partitions and children that were dropped or detached since
 
 
-def plan(cluster: Cluster, request: Request, progress: Progress) -> Plan:
+def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progress) -> Plan:
     """Find the tables that the commits changed, check that they can be undone, and plan both recoveries.
 
     Raises:
@@ -86,23 +89,25 @@ def plan(cluster: Cluster, request: Request, progress: Progress) -> Plan:
             _require_comparable(chosen, description.tables)
             _require_one_owner(chosen, description.tables)
             _require_trust(link, chosen, description.tables[0].owner, [each.sql_name for each in description.tables])
+            checks.run(Check.PUBLICATIONS, lambda: publications.of_scratch_tables(publications.of_all_tables(link)))
         with progress.step("choose the backup"):
             before, after = recoveries.result()
+    checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
     return Plan(scope=chosen, endpoint=endpoint, description=description, before=before, after=after)
 
 
-def execute(cluster: Cluster, plan: Plan, progress: Progress) -> Prepared:
+def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress) -> Prepared:
     """Load the differences into a new schema, and write the file that takes them back; no live table changes.
 
     Raises:
-        Refused: the columns of a table have changed.
+        Refused: the columns of a table have changed, or the primary lacks room for the copies.
         HaopError: a recovery or the comparison failed; the new schema is dropped again.
     """
     schema, chosen, tables = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}", plan.scope, plan.description.tables
     comparison, path = Comparison(schema, tables), TABLE_RESTORES.path(cluster.project) / f"{schema}.sql"
     with audited(cluster.project, "restore table") as outcome, _new_schema(cluster, plan, schema):
-        _load(cluster, plan, comparison, "before", progress)
-        _load(cluster, plan, comparison, "after", progress)
+        _load(cluster, plan, comparison, "before", checks=checks, progress=progress)
+        _load(cluster, plan, comparison, "after", checks=checks, progress=progress)
         with progress.step("compare the rows"), _session(cluster, plan.endpoint, chosen) as link:
             record_names(cluster)  # else `haop backup changes` would list the drop of the copies as a mistake
             changes = comparison.compare(link, chosen, tables[0].owner)
@@ -142,8 +147,8 @@ def _require_comparable(chosen: Scope, tables: Sequence[Table]) -> None:
     refuse(chosen.tables.keys() - {each.root for each in tables}, "{} was dropped since, or is unlogged")
     children = [each for each in tables if each.oid != each.root]
     hypertables = {each.root for each in children if timescale.is_chunk((each.schema, each.name))}
-    refuse(hypertables, "{} is a hypertable, which --undo cannot change")
-    refuse({each.root for each in tables if not each.key}, "{} has no primary key, by which --undo compares rows")
+    refuse(hypertables, "{} is a hypertable, which an undo cannot change")
+    refuse({each.root for each in tables if not each.key}, "{} has no primary key, by which an undo compares rows")
     if parents := {key.parent_root for each in tables for key in each.parents} & chosen.emptied_others.keys():
         names = sorted(chosen.emptied_others[oid] for oid in parents)
         raise Refused(
@@ -195,7 +200,9 @@ def _new_schema(cluster: Cluster, plan: Plan, schema: str) -> Iterator[None]:
         raise
 
 
-def _load(cluster: Cluster, plan: Plan, comparison: Comparison, state: str, progress: Progress) -> None:
+def _load(
+    cluster: Cluster, plan: Plan, comparison: Comparison, state: str, *, checks: Preflight, progress: Progress
+) -> None:
     chosen, recovery = plan.scope, plan.before if state == "before" else plan.after
     commit = chosen.commits.first if state == "before" else chosen.commits.last
     script = dump_script(chosen.tables, _with_parents(plan))
@@ -204,6 +211,8 @@ def _load(cluster: Cluster, plan: Plan, comparison: Comparison, state: str, prog
         closing(recovery.run(say, "table", chosen.database, comparison.schema, "{}", script)) as pieces,
     ):
         dump = TableDump(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
+        copies = 2 if state == "before" else 1  # that are yet to be loaded
+        checks.run(Check.ROOM, lambda: room.for_rows(cluster, copies * dump.manifest.size))
         try:
             with _session(cluster, plan.endpoint, chosen) as link:
                 comparison.load(link, dump, state)

@@ -27,7 +27,7 @@ _OF_TABLES = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """The options of `haop restore --undo`."""
+    """The options of `haop undo`."""
 
     commits: CommitRange
     tables: Sequence[TableName] = ()  # none: all that the commits changed
@@ -80,22 +80,24 @@ class Scope:
         tables = [*names]
         if _named(tables) != tables:
             return f"haop {copy_before(self.commits.first)}"
-        return self._command(tables, "--before", str(self.commits.first))
+        return self._command("restore", "table", *sorted(tables), "--before", str(self.commits.first))
 
     def undo_of(self, names: Iterable[str]) -> str:
         """Return the command that undoes the commits only in these tables, as far as they have names."""
         named = _named(names)
-        return self._command(named, "--undo", str(self.commits)) if named else _LISTING
+        return self._undo(named) if named else _LISTING
 
     def undo_with(self, names: Iterable[str]) -> str:
         """Return the command that undoes the commits in these tables, too; in all, if one has no name."""
         tables = [*self.tables.values(), *names]
-        return self._command(tables if _named(tables) == tables else (), "--undo", str(self.commits))
+        return self._undo(tables if _named(tables) == tables else ())
 
-    def _command(self, names: Iterable[str], *target: str) -> str:
+    def _undo(self, names: Iterable[str]) -> str:
+        return self._command("undo", str(self.commits), *(word for name in sorted(names) for word in ("--table", name)))
+
+    def _command(self, *words: str) -> str:
         database = [] if self.is_default_database else ["--database", self.database]
-        tables = [word for name in sorted(names) for word in ("--table", name)]
-        return Hint(f"haop restore {shlex.join([*target, *tables, *database])}", "restore")
+        return Hint(shlex.join(["haop", *words, *database]), "restore")
 
 
 class _Effect(NamedTuple):
@@ -178,7 +180,7 @@ def _read(request: Request, transactions: Iterable[Transaction]) -> _Range:
         is_end = each.commit.lsn in {first, last}
         if is_end and any(change.kind is Kind.DROPPED_DATABASE for change in each.changes):
             hint = f"create it again, and restore each of its schemas with --database, --schema and --before {first}"
-            raise Refused(f"{each.commit} dropped a database, and --undo takes back only changes of rows", hint=hint)
+            raise Refused(f"{each.commit} dropped a database, and an undo takes back only changes of rows", hint=hint)
         if not (database := database or each.database):
             raise Refused(f"the database of {each.commit} has no recorded name", hint="was it dropped since?")
         if each.database != database:
@@ -286,6 +288,6 @@ def _require_only_rows(scope: Scope, effects: Collection[_Effect], names: Mappin
         hint = scope.table_restore({names[oid] for oid, _ in altered})
         if rest := scope.tables.keys() - {oid for oid, _ in altered}:
             hint += "; then, for the rows of the other tables: " + scope.undo_of(names[oid] for oid in rest)
-        raise Refused(f"{scope.commits} {what}, and --undo takes back only changes of rows", hint=hint)
+        raise Refused(f"{scope.commits} {what}, and an undo takes back only changes of rows", hint=hint)
     if not scope.tables:
         raise Refused(f"{scope.commits} changed no rows in the database {scope.database}", hint=_FITTING)

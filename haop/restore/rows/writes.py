@@ -20,7 +20,7 @@ def keep_conflicts(changes: Changes) -> str:
         for each in table.stored
     )
     return (
-        f"CREATE TABLE {changes.relation('conflicts')} AS SELECT x.action AS {table.free_name('haop_undo')},"
+        f"{changes.create('conflicts')} AS SELECT x.action AS {table.free_name('haop_undo')},"
         f" reason AS {table.free_name('haop_conflict')}, {columns}"
         f" FROM {changes.relation()} AS x JOIN {changes.schema}.skipped USING (n) ORDER BY n"
     )
@@ -33,7 +33,7 @@ def keep_replaced(changes: Changes) -> str | None:
     table = changes.table
     columns = ", ".join(f"l.{each.name}" for each in table.stored)
     return (
-        f"CREATE TABLE {changes.relation('replaced')} AS SELECT x.action AS {table.free_name('haop_undo')}, {columns}"
+        f"{changes.create('replaced')} AS SELECT x.action AS {table.free_name('haop_undo')}, {columns}"
         f" FROM {changes.with_live()} WHERE (x.action = 'remove' OR {_differs(changes)}) AND {changes.active()}"
     )
 
@@ -42,7 +42,7 @@ def keep_to_check(changes: Changes, numbers: str) -> str:
     """Return the statement that stores the rows of the query `numbers` as they were before the commits."""
     columns = ", ".join(f"x.b{each.number} AS {each.name}" for each in changes.table.stored)
     return (
-        f"CREATE TABLE {changes.relation('to_check')} AS SELECT {columns}"
+        f"{changes.create('to_check')} AS SELECT {columns}"
         f" FROM {changes.relation()} AS x WHERE x.n IN ({numbers}) ORDER BY x.n"
     )
 

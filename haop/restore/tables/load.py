@@ -20,6 +20,9 @@ _ROLE_SECONDS = 600.0  # to reassign or drop thousands of tables
 
 _LOAD_SECONDS = 24 * 3600.0  # to build the indexes of a large table
 _EMPTY_PATH = b"SELECT pg_catalog.set_config('search_path', '', false);"  # in the head of what pg_dump writes
+_LOGGED = """
+    SELECT nspname, relname FROM pg_catalog.pg_class JOIN pg_catalog.pg_namespace AS n ON n.oid = relnamespace
+    WHERE nspname = ANY (%s) AND relkind = 'r' AND relpersistence = 'p'"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,8 +123,10 @@ def reassign_constructors(link: BoundedConnection, manifest: Manifest) -> None:
             raise HaopError(f"a range type in {manifest.schemas[0]} was renamed during the restore")
 
 
-def load_dump(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
+def load_dump(endpoint: Endpoint, loader: Loader, dump: TableDump, *, is_published: bool) -> Loaded:
     """Create the new schemas with all objects and rows of a dump, in one transaction.
+
+    If the database `is_published`, its subscribers get no row: see `haop/restore/checks/publications.py`.
 
     Raises:
         Unanswered: the server refused something.
@@ -137,8 +142,9 @@ def load_dump(endpoint: Endpoint, loader: Loader, dump: TableDump) -> Loaded:
         for each in manifest.objects:
             _limit_rights(link, each, loader.owner)
         former.provide()
-        for tables, statement in manifest.loads:
-            rows.update(dict.fromkeys(tables, copy_rows(link, statement, dump.rows())))
+        with _unlogged(link, manifest.schemas if is_published else []):
+            for tables, statement in manifest.loads:
+                rows.update(dict.fromkeys(tables, copy_rows(link, statement, dump.rows())))
         _require_all_rows(manifest, rows, dump.counts())
         dump.finish()
         for statement in manifest.sequences:
@@ -209,6 +215,17 @@ def _create_schema(link: BoundedConnection, name: str) -> bool:
         return False
     link.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(name)))
     return True
+
+
+@contextmanager
+def _unlogged(link: BoundedConnection, schemas: Sequence[str]) -> Iterator[None]:
+    """Make the tables of these schemas unlogged during the block."""
+    tables = [sql.Identifier(*name) for name in link.execute(_LOGGED, [[*schemas]])] if schemas else []
+    for table in tables:
+        link.execute(sql.SQL("ALTER TABLE {} SET UNLOGGED").format(table))
+    yield
+    for table in tables:
+        link.execute(sql.SQL("ALTER TABLE {} SET LOGGED").format(table))
 
 
 def _run_section(link: BoundedConnection, section: bytes) -> None:

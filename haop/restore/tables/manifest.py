@@ -53,6 +53,7 @@ class Item:
     private: bool = False  # a function that PUBLIC could not execute
     listed: bool = False  # a table whose number of rows is printed
     managed_as: str | None = None  # what it was to an extension, such as "hypertable"; the restored one is a plain one
+    renamed_to: str | None = None  # the name under which the live database still has this table
     has_children: bool = False  # by inheritance
     lacks_rows: bool = False  # it is unlogged, or has gaps
     gaps: Sequence[str] = ()  # the partitions and children whose rows it lacks, each with the reason
@@ -120,6 +121,7 @@ class Manifest:
     left_out: Mapping[str, Sequence[str]]  # names, by their kind
     homes: Sequence[FormerSchema]
     steps: Sequence[Step]
+    size: int = 0  # in bytes, of the tables in the recovered server
 
     @classmethod
     def parse(cls, text: bytes) -> "Manifest":

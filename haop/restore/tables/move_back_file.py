@@ -26,9 +26,14 @@ def render(plan: MoveBack, checksum: str, major: int) -> str:
 
     `checksum` is that of the definitions at the end of the load.
     """
+    statements = transaction(plan, checksum, major).rstrip()
+    return query("restore/tables/for_psql").format(summary="\n".join(_summary(plan)), transaction=statements)
+
+
+def transaction(plan: MoveBack, checksum: str, major: int) -> str:
+    """Return the statements of the file, without those for psql."""
     moves = plan.moves
     fields = {
-        "summary": "\n".join(_summary(plan)),
         "settings": "\n".join(_settings(plan, major)),
         **frame_fields(plan.schemas[0], plan.owner, "create_objects"),
         "schema": moves.subjects[0].schema,

@@ -101,6 +101,7 @@ class _Choice:
         unfit = {
             each.unit for each in self._objects if each.managed_as or (each.lacks_rows and each.key in self._existing)
         }
+        unfit |= {each.unit for each in self._asked if each.renamed_to}
         return {each.unit for each in self._objects if unfit and unfit & self._with_needs([each.unit])}
 
     def _with_needs(self, units: Iterable[int]) -> set[int]:

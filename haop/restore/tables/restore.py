@@ -1,4 +1,4 @@
-"""`haop restore --table` and `--schema`: restores tables into a new schema of the live database."""
+"""`haop restore table`: restores tables into a new schema of the live database."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, nullcontext
@@ -20,6 +20,9 @@ from haop.model.config.spec import ClusterSpec
 from haop.model.health import sync_nodes
 from haop.model.hint import only_up
 from haop.model.service import Endpoint
+from haop.restore.checks import deployment, publications, room
+from haop.restore.outcome import Check, Remark
+from haop.restore.preflight import Preflight
 from haop.restore.tables import load, move_back, move_back_file, originals
 from haop.restore.tables.load import Loaded, Loader
 from haop.restore.tables.manifest import Item, Manifest, TableDump, has_database, live_names, script_arguments
@@ -48,6 +51,7 @@ class RestoredTables:
     is_latest: bool  # the target is the latest state, as for a damaged table: there is no commit to undo
     move_back: MoveBack | None  # None: no requested object needs to move, or can
     file: Path  # has the move back
+    transaction: str  # of that file
 
 
 def destination(cluster: Cluster, selection: TableSelection) -> Endpoint:
@@ -92,12 +96,19 @@ def _require_loader(link: BoundedConnection, role: str, database: str, *, is_dec
         raise Refused(f"{role} may not create a schema in {database}", hint=hint)
 
 
-def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, progress: Progress) -> RestoredTables:
+def check(cluster: Cluster, recovery: Recovery, checks: Preflight) -> None:
+    """Run the checks that need no recovered server."""
+    checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
+
+
+def execute(
+    cluster: Cluster, recovery: Recovery, selection: TableSelection, checks: Preflight, progress: Progress
+) -> RestoredTables:
     """Recover a temporary server, and load the selected tables with their dependencies into a new live schema.
 
     Raises:
         NoPrimary: there is no primary to copy them to.
-        Refused: the cluster does not have the database.
+        Refused: the cluster does not have the database, or the primary lacks room.
         HaopError: the restore failed; nothing was changed, unless the hint says what to drop.
     """
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
@@ -109,6 +120,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
         as_application = role is not None and not load.roles(link).get(role)
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
         request = script_arguments(link, asked, role if role and as_application else admin.user)
+        published = publications.of_all_tables(link)
     with (
         _advising_an_earlier_time(),
         audited(cluster.project, "restore table") as outcome,
@@ -116,6 +128,8 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
         closing(recovery.run(say, "table", selection.database, new, *request)) as pieces,
     ):
         dump = TableDump(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
+        needed = room.for_load(dump.manifest.size, is_rewritten=bool(published))
+        checks.run(Check.ROOM, lambda: room.for_rows(cluster, needed))
         with (
             nullcontext(Loader(replace(login, session=session), login.user))
             if login and as_application
@@ -123,7 +137,7 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
                 endpoint, admin, dump.manifest, session, owner=selection.role, group=None if login else GROUP
             )
         ) as loader:
-            loaded = load.load_dump(endpoint, loader, dump)
+            loaded = load.load_dump(endpoint, loader, dump, is_published=bool(published))
         with (
             # Else `haop backup changes` might list the drop of the new schema as a mistake.
             alongside(lambda: record_names(cluster)),
@@ -131,9 +145,17 @@ def execute(cluster: Cluster, recovery: Recovery, selection: TableSelection, pro
             connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link,
         ):
             restored = _finish(cluster, link, selection, dump.manifest, loaded, is_latest=is_latest)
+            checks.run(Check.PUBLICATIONS, lambda: _of_publications(link, published, restored.moves))
         rows = sum(count for table, count in restored.tables if table.whole)
         outcome.detail = f"{selection} of {selection.database} into {new}, {rows} rows"
     return restored
+
+
+def _of_publications(link: BoundedConnection, published: Sequence[str], moves: Moves) -> Iterator[Remark]:
+    if moves.staying or moves.left_behind or not moves.are_gone:
+        yield from publications.of_scratch_tables(published)
+    if homes := [each.home for each in moves.subjects if each.kind == "TABLE" and moves.are_gone]:
+        yield from publications.of_returning_tables(publications.of_schemas(link, homes))
 
 
 def _declared_role(spec: ClusterSpec, selection: TableSelection) -> str | None:
@@ -178,7 +200,7 @@ def _finish(
     is_latest: bool,
 ) -> RestoredTables:
     """Prepare the objects for being moved back, write the file that does it, and build the result."""
-    owner = loaded.owner
+    owner, manifest, transaction = loaded.owner, originals.with_renames(link, manifest), ""
     load.reassign_constructors(link, manifest)
     names = live_names(link, [schema.name for schema in manifest.homes])
     moves = plan_moves(manifest.objects, manifest.needs, names, owner)
@@ -190,6 +212,9 @@ def _finish(
         plan = move_back.plan(link, manifest, names, owner, final_owner, can_log_in=can_log_in)
         private_files.ensure_folder(file.parent)
         private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
+        transaction = move_back_file.transaction(plan, loaded.checksum, spec.postgres)
     tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.listed]
     live = [*originals.find(link, manifest.objects)]
-    return RestoredTables(manifest, tables, owner, load.left_out(manifest, owner), moves, live, is_latest, plan, file)
+    return RestoredTables(
+        manifest, tables, owner, load.left_out(manifest, owner), moves, live, is_latest, plan, file, transaction
+    )

@@ -1,4 +1,4 @@
-"""The tables and schemas that the options of `haop restore` name. Pure."""
+"""The tables and schemas that `haop restore table` names. Pure."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

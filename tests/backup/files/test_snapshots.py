@@ -314,7 +314,7 @@ def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them
     said = stack.haop("up", "--from-backup", "--yes")
 
     assert "only the database is restored, and not the application's files" in said
-    assert "haop restore --path PATH --to-time TIME" in said
+    assert "if they are lost too: haop restore file " in said
     assert restored(stack, "uploads", "--to-time", time) == uploads(stack)
     assert (stack.orders(), described(uploads(stack))) == (before, files)
     stack.up()

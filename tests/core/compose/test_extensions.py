@@ -111,7 +111,7 @@ def restore_other_tables(stack, haop):
     ]
     out = succeed(haop, "restore", "--schema", "plant", "--schema", "cron", "--before", commit).out
     assert dict(re.findall(r"\.(\w+) has (\d+) rows", out)) == {"events": "400", "readings": "3000", "sensors": "50"}
-    assert "(ask for them with --table): cron.job, " in out
+    assert "(name them in the command): cron.job, " in out
     succeed(haop, *shlex.split(out.splitlines()[-1])[1:])
     stack.sql("SELECT partman.run_maintenance()")
     assert "not restored: foreign keys: readings_sensor_fkey on plant.readings\n" in out

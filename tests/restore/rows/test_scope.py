@@ -145,11 +145,11 @@ def test_table_option_ignores_what_happened_to_other_tables():
 @pytest.mark.parametrize(
     ("commits", "options", "message", "hint"),
     [
-        (["dropped a"], {}, "0/1 dropped public.a, and", "haop restore --before 0/1 --table public.a"),
-        (["wiki:columns-changed a, updated b"], {}, "the columns of", "--undo 0/1 --table public.b --database wiki"),
-        (["deleted a", "columns-changed a", "deleted a"], {}, "the columns of public.a", "--table public.a"),
+        (["dropped a"], {}, "0/1 dropped public.a, and", "haop restore table public.a --before 0/1"),
+        (["wiki:columns-changed a, updated b"], {}, "the columns of", "undo 0/1 --table public.b --database wiki"),
+        (["deleted a", "columns-changed a", "deleted a"], {}, "the columns of public.a", "table public.a --before 0/1"),
         (["dropped ?"], {}, "dropped the table with the OID 63", "haop copy ../before-1 --before 0/1"),
-        (["dropped a, deleted ?, deleted b"], {}, "dropped public.a", "haop restore --undo 0/1 --table public.b"),
+        (["dropped a, deleted ?, deleted b"], {}, "dropped public.a", "haop undo 0/1 --table public.b"),
         (["deleted ?"], {"tables": "b"}, "did not change public.b", "leave out --table"),
         (["dropped-index a"], {}, "changed no rows", "haop backup changes"),
         (["dropped-database a"], {}, "dropped a database", "--before 0/1"),

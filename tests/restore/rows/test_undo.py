@@ -1,4 +1,4 @@
-"""`haop restore --undo` and its file, on real servers."""
+"""The undo that stops at its file, and that file, on real servers."""
 
 import re
 import shlex
@@ -297,7 +297,7 @@ def test_parent_that_lost_rows_gets_a_warning_if_its_sequence_shows_nothing(shop
     shop.write("DELETE FROM users WHERE id = 20; INSERT INTO users VALUES (20, 'stranger')")
     screen = " ".join(shop.prepare(commit).screen.split())
     assert "public.users has lost rows since; if new rows got their keys" in screen
-    assert f"haop restore --before {commit} --table public.users" in screen
+    assert f"haop restore table public.users --before {commit}" in screen
 
 
 @on_newest
@@ -414,21 +414,22 @@ def test_refusals_name_a_command_that_works(shop):
     commit = shop.commit("DELETE FROM log; UPDATE users SET name = NULL")
     refusal = shop.refusal(commit)
     assert "public.log has no primary key" in refusal
-    restore, undo = (shlex.split(each) for each in re.findall(r"haop (restore [^;]*)", refusal))
-    restored = shop.haop(*restore)
+    restore, undo = (shlex.split(each) for each in re.findall(r"haop ((?:restore|undo) [^;]*)", refusal))
+    restored = shop.haop(*restore, "--yes")
     assert "log has 1 row" in restored
     assert "Next, copy the rows that you need into public.log" in restored
-    prepared = shop.prepare(*undo[2:])
+    prepared = shop.prepare(*undo[1:])
 
     shop.write("ALTER TABLE users ADD age int")
     assert "has changed since this file was written" in prepared.run(code=1)
     refusal = shop.refusal(*undo[2:])
     assert "public.users had other columns" in refusal
-    assert refusal.endswith(f"haop restore --before {commit} --table public.users")
+    assert refusal.endswith(f"haop restore table public.users --before {commit}")
 
     dropped = shop.commit("DROP TABLE log; DELETE FROM orders")
-    assert f"--table public.log; then, for the rows of the other tables: haop restore --undo {dropped}" in shop.refusal(
-        dropped
+    assert (
+        f"public.log --before {dropped}; then, for the rows of the other tables: haop undo {dropped}"
+        in shop.refusal(dropped)
     )
     shop.prepare(dropped, "--table", "orders").run()
     assert shop.sql("SELECT count(*) FROM public.orders") == [(20,)]

@@ -84,6 +84,8 @@ class _MountRestore:
         top, wanted = self._staged("files", self._path), self._staged("files", self._wanted)
         if (job.manifest.user, job.manifest.group) != (job.user, job.group):
             self._give_to_operator(top)
+        result.is_folder = is_folder(wanted)
+        result.files += sum(len(files) for _, _, files in os.walk(wanted)) if result.is_folder else 1
         target = Path(placement.folder, placement.file_name)
         if placement.only and os.path.lexists(target / placement.only):
             wanted.rename(wanted.with_name(placement.other_name))

@@ -13,7 +13,8 @@ SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'new') 
 UPDATE pg_attribute SET attgenerated = '' WHERE attgenerated = 's' AND attrelid IN (SELECT oid FROM members);
 
 \set file :folder/manifest
-SELECT jsonb_object_agg(key, '[]'::jsonb) FROM unnest(ARRAY[{manifest}]) AS key \g :file
+SELECT jsonb_object_agg(key, '[]'::jsonb) || jsonb_build_object('size', (SELECT coalesce(sum(pg_table_size(oid)), 0) FROM members))
+FROM unnest(ARRAY[{manifest}]) AS key \g :file
 
 \set file :folder/rows.sql
 \o :file

@@ -1,14 +1,3 @@
--- Written by haop restore --undo {commits}. Takes back changes of rows in one transaction.
--- If it finds conflicts, it lists them in the schema {schema}, and changes nothing else.
--- To undo all but the conflicts, run it with: -v skip_conflicts=on
--- That is final: a later run does not undo the skipped rows.
-\set ON_ERROR_STOP on
-\set QUIET on
-\if :{{?skip_conflicts}}
-\else
-    \set skip_conflicts off
-\endif
-SET client_encoding = UTF8;
 BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
 {settings}
 SET CONSTRAINTS ALL IMMEDIATE;
@@ -34,7 +23,7 @@ BEGIN
     PERFORM set_config('search_path', 'pg_catalog, pg_temp', true), set_config('TimeZone', 'UTC', true);
     IF to_regnamespace('{schema}') IS NULL THEN
         RAISE 'this database does not have the schema {schema}'
-            USING HINT = 'Run the command that haop has printed. If the schema was dropped, repeat haop restore --undo.';
+            USING HINT = 'Run the command that haop has printed. If the schema was dropped, repeat haop undo.';
     END IF;
     -- Reads go on. Writes wait, and so do the checks of foreign keys that refer to these tables.
     IF to_regclass('{schema}.undone') IS NULL THEN
@@ -52,12 +41,12 @@ BEGIN
     EXECUTE {checksum_query} INTO checksum;
     IF checksum <> '{checksum}' THEN
         RAISE 'a column, a key or the owner of a table has changed since this file was written, so nothing was changed'
-            USING HINT = 'Repeat haop restore --undo.';
+            USING HINT = 'Repeat haop undo.';
     END IF;
     EXECUTE {files_query} INTO files;
     IF files <> {files} THEN
         RAISE 'a table was truncated or rewritten since this file was written, or its sequence restarted, so nothing was changed'
-            USING HINT = 'Repeat haop restore --undo.';
+            USING HINT = 'Repeat haop undo.';
     END IF;
     -- setval gives a sequence no new file. After setval(..., false) the position reads as NULL, which may hide a step back.
     SELECT string_agg(sequence::regclass::text, ', ') INTO set_back
@@ -66,7 +55,7 @@ BEGIN
     IF set_back IS NOT NULL THEN
         RAISE 'a sequence may have been set back since this file was written, so nothing was changed: %', set_back USING HINT =
             'If new rows have got the ids of deleted ones, first give them other ids: a new undo may take them for the old rows. '
-            'Then repeat haop restore --undo.';
+            'Then repeat haop undo.';
     END IF;
 
     -- A foreign key's action fires the statement triggers of the referring table, even if it finds no row there.
@@ -111,9 +100,16 @@ BEGIN
     IF NOT is_stopped THEN
 {rows_to_check}
 {writes}
-        CREATE TABLE {schema}.undone AS SELECT now() AS at, conflicts AS skipped_rows, conflict_tables AS skipped_in;
+        CREATE UNLOGGED TABLE {schema}.undone AS SELECT now() AS at, conflicts AS skipped_rows, conflict_tables AS skipped_in;
     END IF;
     DROP TABLE {schema}.skipped, {schema}.rewritten;
+    -- Rows that were written to an unlogged table reach no subscriber of a publication FOR ALL TABLES.
+    FOR statement IN
+        SELECT format('ALTER TABLE %s SET LOGGED', oid::regclass) FROM pg_class
+        WHERE relnamespace = '{schema}'::text::regnamespace AND relkind = 'r' AND relpersistence = 'u'
+    LOOP
+        EXECUTE statement;
+    END LOOP;
     FOREACH statement IN ARRAY switch_on LOOP
         EXECUTE statement;
     END LOOP;
@@ -137,17 +133,8 @@ DO $$ BEGIN
 END $$;
 
 -- A query on the view could run code of its owner.
-SELECT pg_relation_size('{scratch}.as_owner') > 0 AS is_stopped \gset
+SELECT pg_relation_size('{scratch}.as_owner') > 0 AS is_stopped {keep_result}
 DROP MATERIALIZED VIEW {scratch}.as_owner;
 DROP FUNCTION {scratch}.undo;
 DROP SCHEMA {scratch};
 COMMIT;
-
-\if :is_stopped
-\set SHOW_CONTEXT never
-DO $$ BEGIN
-    RAISE 'there are conflicts, so nothing was undone' USING HINT =
-        'Remove their causes, and run this file again. Or skip them, which is final: this file cannot undo skipped rows later. '
-        'To undo all other rows, repeat the command with: -v skip_conflicts=on';
-END $$;
-\endif

@@ -19,7 +19,7 @@ CREATE TEMP TABLE gaps AS
 SELECT key, member, head, member::regclass || reason AS description FROM families JOIN pg_class ON oid = member, LATERAL (SELECT CASE
     WHEN relkind = 'f' THEN ' (a foreign table: backups do not have its rows)'
     WHEN relkind = 'r' AND relpersistence = 'u' THEN ' (unlogged: backups do not have its rows)'
-    WHEN oid IN (TABLE withheld) THEN ' (of another role: ask for it with a further --table)'
+    WHEN oid IN (TABLE withheld) THEN ' (of another role: name it in the command, too)'
 END) AS gap (reason) WHERE reason IS NOT NULL;
 
 -- The tables in which an extension keeps the user's data, such as the jobs of pg_cron.
@@ -28,8 +28,8 @@ SELECT objid::regclass::text AS name FROM pg_extension JOIN objects ON kind = 'T
 JOIN asked ON schema = home AND asked.name IS NULL WHERE objid NOT IN (TABLE relations);
 
 CREATE TEMP TABLE left_out (kind, name) AS
-SELECT 'rows of other roles'' tables (ask for them with --table)', oid::regclass::text FROM withheld
-UNION SELECT 'tables of extensions (ask for them with --table)', name FROM extension_data
+SELECT 'rows of other roles'' tables (name them in the command)', oid::regclass::text FROM withheld
+UNION SELECT 'tables of extensions (name them in the command)', name FROM extension_data
 UNION SELECT 'foreign keys', pg_temp.identity(tableoid, oid) FROM pg_constraint
 WHERE contype = 'f' AND conparentid = 0 AND (conrelid IN (TABLE relations) OR confrelid IN (TABLE relations))
     AND conrelid NOT IN (TABLE chunks)

@@ -82,6 +82,7 @@ SELECT jsonb_build_object(
             ARRAY(SELECT key FROM families WHERE member = source), format('COPY %s %s FROM STDIN', target, '(' || columns || ')')
         ) FROM loads ORDER BY place
     ),
+    'size', (SELECT coalesce(sum(pg_total_relation_size(source)), 0) FROM loads),
     'sequences', ARRAY(SELECT pg_temp.set_value(objid) FROM coming WHERE kind = 'SEQUENCE'),
     'extensions', ARRAY(SELECT json_build_array(name, schema) FROM extensions WHERE comes ORDER BY oid),
     'reused', ARRAY(SELECT description FROM reused ORDER BY 1),

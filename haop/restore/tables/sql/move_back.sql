@@ -1,9 +1,3 @@
--- Written by haop restore. Moves restored objects back in one transaction: if a statement fails, nothing changes.
--- To do without an object, delete its EXECUTE statements, or its row in the list of foreign keys.
-{summary}
-\set ON_ERROR_STOP on
-\set QUIET on
-SET client_encoding = UTF8;
 BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
 {settings}
 CREATE SCHEMA {scratch};
@@ -78,7 +72,7 @@ DECLARE
 BEGIN
     IF dropped_since IS NOT NULL THEN
         RAISE 'this file cannot move back what was dropped after the restore, so nothing was changed: %', dropped_since
-            USING HINT = 'Run the same haop restore again, and then the command that it prints.';
+            USING HINT = 'Run the same haop restore table again, and then the command that it prints.';
     END IF;
 {begin_attempts}
         place := (pg_identify_object({address}, 0)).schema;

@@ -1,0 +1,91 @@
+"""`haop undo` and `haop restore table` finish the job: they show the plan, ask, apply it, and say what is missing."""
+
+import json
+import re
+import shlex
+import sys
+
+from tests import terminal
+
+ORDERS = """CREATE TABLE orders (id serial PRIMARY KEY, note text);
+    INSERT INTO orders (note) SELECT 'note ' || n FROM generate_series(1, 5) AS n"""
+ITEMS = "CREATE TABLE items (order_id int REFERENCES orders); INSERT INTO items VALUES (1)"
+
+
+def outcome(database, *words, code=0):
+    printed = database.haop(*words, "--yes", "--json", code=code)
+    return json.loads(printed[printed.index('{\n  "schema"') :])["outcome"]
+
+
+def messages(found, key):
+    return [each["message"] for each in found[key]]
+
+
+def on_terminal(database, words, answers, code):
+    command = shlex.join([sys.executable, "-m", "haop", *words])
+    return " ".join(terminal.run(command, database.cluster.project.root, answers=answers, code=code).split())
+
+
+def test_undo_asks_and_leaves_its_file_to_an_operator_who_declines(shop):
+    shop.write(ORDERS)
+    before, commit = shop.rows("orders"), shop.commit("DELETE FROM orders WHERE id > 2")
+    assert "to confirm: --yes" in shop.haop("undo", commit, code=2)
+
+    screen = on_terminal(shop, ["undo", commit], {"Undo it now?": "n"}, code=2)
+    assert ("public.orders: bring back 3 rows" in screen, len(*shop.rows("orders"))) == (True, 2)
+    shop.haop(*shlex.split(re.search(r"haop (psql .*?\.sql)", screen)[1]))
+    assert shop.rows("orders") == before
+
+
+def test_conflict_stops_an_undo_and_skipping_it_is_no_success(books):
+    books.write(ORDERS)
+    commit = books.commit("UPDATE orders SET note = 'lost'")
+    books.write("UPDATE orders SET note = 'later' WHERE id = 1")
+    damaged = books.rows("orders")
+
+    assert "--skip-conflicts" in books.haop("undo", commit, "--yes", code=2)
+    assert books.rows("orders") == damaged
+
+    found = outcome(books, "undo", commit, "--skip-conflicts", code=3)
+    assert found["restored"] == ["public.orders: 0 returned, 4 changed back, 0 removed"]
+    (conflicts,) = re.findall(r"restored_\S+", found["next_step"])
+    assert books.sql(f"SELECT id, note FROM {conflicts}") == [(1, "note 1")]
+    assert books.sql("SELECT note FROM public.orders WHERE id < 3 ORDER BY id") == [("later",), ("note 2",)]
+    unlogged = "SELECT relname FROM pg_class WHERE relpersistence = 'u'"
+    assert books.sql(unlogged) == [], "a crash would lose the only copy of the skipped rows"
+
+
+def test_applied_file_runs_the_owners_code_without_a_superusers_rights(books):
+    books.write("""CREATE FUNCTION as_owner() RETURNS boolean LANGUAGE sql IMMUTABLE RETURN current_user = 'clerk';
+        CREATE TABLE pages (id int PRIMARY KEY CHECK (as_owner())); INSERT INTO pages VALUES (1)""")
+    assert outcome(books, "undo", books.commit("DELETE FROM pages"))["complete"]
+    assert books.rows("pages") == [["(1)"]]
+
+
+def test_dropped_table_moves_back_and_a_key_that_no_longer_holds_is_missing(shop):
+    shop.write(f"{ORDERS}; {ITEMS}")
+    before, commit = shop.rows("orders"), shop.commit("DROP TABLE orders CASCADE")
+    found = outcome(shop, "restore", "table", "orders", "--before", commit)
+    assert (found["restored"][0], found["complete"], shop.rows("orders")) == ("public.orders with 5 rows", True, before)
+
+    commit = shop.commit("DROP TABLE orders CASCADE")
+    shop.write("INSERT INTO items VALUES (77)")
+    found = outcome(shop, "restore", "table", "orders", "--before", commit, code=3)
+    assert "is NOT VALID" in messages(found, "missing")[0]
+    assert ("VALIDATE CONSTRAINT" in found["next_step"], shop.rows("orders")) == (True, before)
+
+
+def test_table_that_exists_or_was_only_renamed_is_never_replaced(shop):
+    shop.write(ORDERS)
+    commit = shop.commit("DELETE FROM orders WHERE id > 1")
+    left = shop.rows("orders")
+    (copy,) = re.findall(
+        r"restored_\S+", outcome(shop, "restore", "table", "orders", "--before", commit)["restored"][0]
+    )
+    assert (shop.rows("orders"), shop.sql(f"SELECT count(*) FROM {copy}")) == (left, [(5,)])
+
+    shop.write("ALTER TABLE orders RENAME TO purchases")
+    for spelling in (("table", "orders", "--yes"), ("--table", "orders")):
+        screen = shop.haop("restore", *spelling, "--before", commit)
+        assert ("was only renamed, to public.purchases" in screen, "bring back" in screen) == (True, False)
+        assert (shop.sql("SELECT to_regclass('public.orders')"), shop.rows("purchases")) == ([(None,)], left)

@@ -1,0 +1,130 @@
+"""The preflight's bookkeeping, the exit code of an outcome, and the checks that decide on values."""
+
+from dataclasses import replace
+
+import pytest
+
+from haop.backup.files import choice
+from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
+from haop.backup.files.protocol import Snapshot
+from haop.backup.index_repair import IndexRepair
+from haop.errors import HaopError, Refused
+from haop.model.application_report import Image
+from haop.restore.checks import deployment, indexes, snapshot
+from haop.restore.outcome import Check, Kind, Remark, Verdict
+from haop.restore.preflight import REQUIRED, Preflight
+
+MEDIA = Mount(name="media", source="media", location="shop_media")
+FOLDER = Mount(name=".", source=".", location="/srv/shop")
+UPLOADS = Mount(name="./uploads", source="./uploads", location="/srv/shop/uploads")
+MANIFEST = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(MEDIA, FOLDER, UPLOADS))
+
+
+class Person:
+    def __init__(self, *, can_answer=False, assumes_yes=False):
+        self.can_answer, self.assumes_yes = can_answer, assumes_yes
+        self.questions, self.warnings = [], []
+
+    def warn(self, message, hint=None):
+        self.warnings.append(message)
+
+    def confirm(self, question):
+        self.questions.append(question)
+
+
+def failing():
+    raise HaopError("no answer")
+
+
+def passed(kind, *, without=None, **options):
+    checks = Preflight(kind, Person(), **options)
+    for check in REQUIRED[kind] - {without}:
+        checks.run(check, list)
+    return checks
+
+
+@pytest.mark.parametrize(("kind", "check"), [(kind, check) for kind in Kind for check in sorted(REQUIRED[kind])])
+@pytest.mark.parametrize("has_failed", [False, True], ids=["skipped", "failed"])
+def test_check_that_did_not_run_is_unknown_and_changes_only_the_code_of_a_new_command(kind, check, has_failed):
+    assert passed(kind).outcome([]).exit_code == 0
+    for is_former_spelling, code in ((False, 3), (True, 0)):
+        checks = passed(kind, without=check, is_former_spelling=is_former_spelling)
+        if has_failed:
+            checks.run(check, failing)
+        outcome = checks.outcome([])
+        assert [(each.check, each.verdict) for each in outcome.remarks] == [(check, Verdict.UNKNOWN)]
+        assert (outcome.exit_code, outcome.document()["complete"]) == (code, False)
+
+
+def test_what_is_missing_decides_the_code_and_the_next_step_of_any_spelling():
+    checks = passed(Kind.FILE, is_former_spelling=True)
+    checks.note("the last minute is lost", "do nothing")
+    assert (checks.outcome([]).exit_code, checks.outcome([]).next) == (0, None)
+    checks.unknown("a doubt", "look")
+    checks.missing("a loss", "mend")
+    assert (checks.outcome([]).exit_code, checks.outcome([]).next) == (3, "mend")
+
+
+@pytest.mark.parametrize(("can_answer", "assumes_yes", "count"), [(True, False, 1), (True, True, 0), (False, False, 0)])
+def test_only_a_person_is_asked_and_only_once(can_answer, assumes_yes, count):
+    person = Person(can_answer=can_answer, assumes_yes=assumes_yes)
+    checks = Preflight(Kind.CLUSTER, person)
+    checks.confirm()
+    checks.run(Check.SNAPSHOT, lambda: [Remark(Verdict.MISSING, "no uploads")])
+    checks.confirm()
+    checks.confirm()
+    assert (len(person.questions), person.warnings, checks.is_safe_to_start) == (count, ["no uploads"], False)
+
+
+def test_file_of_the_user_is_not_overwritten_even_if_it_is_a_dangling_link(tmp_path):
+    checks = Preflight(Kind.MACHINE, Person())
+    checks.check_files(None, None, writes=[tmp_path / "prod.yaml"])
+    (tmp_path / "prod.yaml").symlink_to("gone")
+    with pytest.raises(Refused, match=r"would overwrite .*prod\.yaml"):
+        checks.check_files(None, None, writes=[tmp_path / "prod.yaml"])
+
+
+def test_indexes_that_an_older_script_has_not_examined_are_unknown():
+    checks = Preflight(Kind.COPY, Person())
+    checks.run(Check.COLLATIONS, lambda: indexes.of_collations(IndexRepair()))
+    assert [each.verdict for each in checks.remarks] == [Verdict.UNKNOWN]
+
+
+@pytest.mark.parametrize(
+    ("problem", "mount", "only", "counts"),
+    [
+        ("media had 60 files, and was emptied", MEDIA, "", True),
+        ("media had 60 files, and was emptied", MEDIA, "2026", True),
+        ("media had 60 files, and was emptied", FOLDER, "", False),
+        ("./uploads had many files, and is empty", FOLDER, "", True),
+        ("./uploads had many files, and is empty", FOLDER, "uploads/a", True),
+        ("./uploads had many files, and is empty", FOLDER, "src", False),
+        ("open /files/volumes/shop_media/a/b: input/output error", MEDIA, "a", True),
+        ("open /files/volumes/shop_media/a/b: input/output error", MEDIA, "c", False),
+        ("open /files/volumes/shop_media/a: permission denied", FOLDER, "", False),
+        ("900 more files could not be read", MEDIA, "a", True),
+    ],
+)
+def test_problem_of_a_snapshot_counts_unless_it_is_elsewhere(problem, mount, only, counts):
+    assert snapshot.problems_of(replace(MANIFEST, problems=(problem,)), mount, only) == [problem] * counts
+
+
+def test_last_full_snapshot_is_the_recorded_one_or_else_the_one_before_the_largest_loss():
+    files = (50, 60, 0, 3, 2)
+    snapshots = [Snapshot(id=str(at), began=at, ended=at + 0.5, cluster_id="", files=n) for at, n in enumerate(files)]
+    chosen, problem = choice.at_time(snapshots, 9), "media had many files, and is empty"
+    assert snapshot.last_full(chosen, MANIFEST, problem) == 1.5
+    assert snapshot.last_full(chosen, replace(MANIFEST, full_at={"media": 2}), problem) == 2
+    assert snapshot.last_full(chosen, MANIFEST, "media has become a symbolic link") is None
+    assert choice.at_time(snapshots, 1.7).fuller is None
+
+
+@pytest.mark.parametrize(
+    ("service", "image", "keys", "is_deployed"),
+    [("app", "1", "a", False), ("app", "2", "a", True), ("app", "1", "b", True), ("worker", "1", "a", True)],
+)
+def test_container_that_was_only_created_again_is_no_deployment(service, image, keys, is_deployed):
+    images = {"app": Image(name="shop", id="1", fingerprint="", published=())}
+    container = {"ImageID": image, "Labels": {"com.docker.compose.service": service, CONFIGURATION: keys}}
+    earlier = replace(MANIFEST, images=images, configurations={"app": "a"})
+    assert deployment.changed_since(earlier, [container]) == [container] * is_deployed
