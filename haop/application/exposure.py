@@ -98,6 +98,11 @@ def carry_out(root: Path, move: Move | None) -> None:
         private_folder.move(root, move.parent)
 
 
+def keep_out(project: Project) -> None:
+    """Move a project's secrets if the application can see them."""
+    carry_out(project.root, plan_for(project.root, compose_of(project)))
+
+
 def _projects(folder: Path, known: ComposeProject | None) -> Iterator[ComposeProject]:
     """Yield the known project, and the one with the same files or the default files in `folder`."""
     if known and compose_project.existing_files(known):

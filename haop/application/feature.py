@@ -19,9 +19,8 @@ class ApplicationFeature(Feature):
         """Move the secrets that `haop join` has written out of the application's sight."""
         from haop.application import exposure
 
-        project = cluster.project
-        if project.spec.deployment.in_containers:
-            exposure.carry_out(project.root, exposure.plan_for(project.root, exposure.compose_of(project)))
+        if cluster.deployment.in_containers:
+            exposure.keep_out(cluster.project)
 
     def findings(self, cluster: Cluster, status: ClusterStatus) -> Iterator[Finding]:
         """Yield a note if a build context or a mount of the application has haop's secrets."""

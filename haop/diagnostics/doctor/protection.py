@@ -135,7 +135,8 @@ def _file_backup(facts: Facts) -> Iterator[Obstacle]:
 
 def _unobserved(facts: Facts) -> Iterator[Obstacle]:
     if isinstance(facts.assessment, Gap):
-        yield f"the cluster cannot be examined: {facts.assessment.why}", "haop status"
+        step = "haop join" if facts.project.env_mode is None else "haop status"
+        yield f"the cluster cannot be examined: {facts.assessment.why}", step
     elif facts.assessment.status.blocked and not facts.primary:
         yield "haop cannot reach the ports of the running nodes", "haop explain port-blocked"
     elif not any(facts.assessment.status.reachable):

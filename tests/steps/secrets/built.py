@@ -60,8 +60,8 @@ def in_mount(folder, secrets):
 def exposed(folder, *projects):
     """Build the folder, and return the names of the projects' secrets that the image or a mount of the folder has."""
     secrets = {name: value for project in projects for name, value in secrets_of(project).items()}
-    assert "HAOP_ADMIN_PASSWORD" in secrets
-    subprocess.run(("docker", "compose", "build", "app"), cwd=folder, capture_output=True, check=True)
+    assert "REPLICATION_PASSWORD" in secrets
+    subprocess.run(("docker", "build", "--tag", f"{folder.name}-app", "."), cwd=folder, capture_output=True, check=True)
     return in_layers(f"{folder.name}-app", secrets) | in_mount(folder, secrets)
 
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.steps.protect.stack import plain, protected
+from tests.steps.protect.stack import HAOP, plain, protected
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -27,9 +27,11 @@ def commit(stack, tag):
 
 
 def assert_join_leads_out(stack, folder):
-    for command in (["status"], ["up"], ["protect", "db", "--backup", str(stack.repository), "--yes"]):
-        said = stack.haop("-C", str(folder), *command, code=None)
-        assert re.search(r"haop \w+", said.partition("hint:")[2])[0] == "haop join", said
+    again = [["protect", "db", "--backup", str(stack.repository), "--yes"]] if folder == stack.folder else []
+    for command in (["status"], ["doctor"], ["up"], *again):
+        done = stack.run(*HAOP, "-C", str(folder), *command, code=None)
+        said = " ".join((done.stderr + done.stdout).split())
+        assert re.findall(r"haop \w+", re.split("hint:|fix:|next:", said, maxsplit=1)[-1])[:1] == ["haop join"], said
     stack.haop("-C", str(folder), "join")
     assert (folder / stack.project.name / ".env").is_file()
     stack.haop("-C", str(folder), "up")

@@ -40,7 +40,7 @@ def test_restored_image_and_the_next_one_lack_the_recovery_file_and_the_password
 def test_application_that_is_copied_in_after_the_restore_gets_no_secret(lost):
     with lost.new_folder() as new, removing_image(new.folder):
         (file,) = new.folder.iterdir()
-        new.haop("restore", "machine", file.name, "--lineage", "original", "--no-files", "--yes")
+        new.haop("restore", "machine", file.name, "--line", "original", "--no-files", "--yes")
 
         lost.copy(new, "compose.yaml", "Dockerfile", "manage.py")
 

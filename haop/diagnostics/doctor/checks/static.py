@@ -25,7 +25,7 @@ def env_unusable(facts: Facts) -> Results:
     if isinstance(facts.secrets, Gap):
         is_missing = facts.project.env_mode is None
         message = ".env is missing" if is_missing else facts.secrets.why
-        restore = "restore it from your backup: it has the passwords of the running cluster"
+        restore = "read it from the cluster: haop join; else restore it from your backup"
         yield error(message, hint=restore if is_missing else "correct .env; .env.example shows its keys")
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from haop.application import compose_project, data_mounts, mount_names, override_file, sizes
+from haop.application import compose_project, data_mounts, exposure, mount_names, override_file, sizes
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.declared import PROJECT, ComposeLocation
 from haop.application.override_record import override_of
@@ -164,6 +164,7 @@ def first_sync(cluster: Cluster, sync_plan: SyncPlan, progress: Progress) -> Non
         raise HaopError(f"the copy lacks {missing[0]}", hint=hint)
     if not override_file.is_written(adoption.override):  # a checkout may have removed it on the source
         override_file.write(adoption.override)
+    exposure.keep_out(project)  # the Compose files have arrived, and images are built next
     plan.verify_mounts(sync_plan, adoption.override, survey.limits(project.root, project.spec, adoption))
 
 
