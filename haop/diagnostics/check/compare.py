@@ -228,7 +228,7 @@ class TableComparison:
     def _locked(self, group: Sequence[TableName]) -> Iterator[None]:
         """Block writes and schema changes of these tables, and verify that their definitions are unchanged."""
         if self._locker is None or self._locker.closed:
-            self._locker = self._connect(self._primary, self._admin, "check/locking")
+            self._locker = self._connect(self._primary, self._admin, "diagnostics/check/locking")
         try:
             self._locker.execute(_schema_lock_sql(group))
             _require_unchanged(group, list_tables(self._locker, group))
@@ -342,7 +342,7 @@ class TableComparison:
         link = self._links.get(node)
         if link is None or link.closed:
             try:
-                link = self._links[node] = self._connect(node, self._reader, "check/pinned")
+                link = self._links[node] = self._connect(node, self._reader, "diagnostics/check/pinned")
             except psycopg.Error as error:
                 self._lost[node] = f"{self._reader.user} cannot connect (haop up creates it): {_describe(error)}"
                 raise
