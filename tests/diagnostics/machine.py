@@ -44,7 +44,8 @@ class Root(Shell):
 
 def listed_alone(root):
     """Return what `haop list` says of the project in one folder. It looks at no other project of this machine."""
-    state_directory = identity.state_directory_of(root)
+    records = identity.records_of(root)
+    state_directory = records if records in identity.state_directories() else None
     *_, summary = projects.examine(Trace(name=root.name, folder=root, state_directory=state_directory))
     return summary
 
