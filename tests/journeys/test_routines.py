@@ -12,7 +12,7 @@ from tests.journeys.twins.histories import dealt, named
 from tests.journeys.twins.protected import ProtectedTwin
 
 SHORT = (
-    "1:data=bind,role=clerk,libc=musl,engine=current,stop_with_stack=yes,primary=db2,"
+    "1:data=bind,role=clerk,libc=musl,engine=current,stop_with_stack=yes,primary=db2,releases=no,"
     "reload-dump,cold-copy,new-password,new-file,rename,cold-copy,down+system-prune-all+up,power-cut-without-home"
 )
 CHOSEN = os.environ.get("HAOP_TWINS", "1-8")

@@ -8,10 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from operator import methodcaller
 
-from tests.journeys.twins import actions, hosts
+from tests.journeys.twins import actions, hosts, moves
 from tests.journeys.twins.histories import History, Step
 from tests.journeys.twins.protected import ProtectedTwin
 from tests.journeys.twins.twin import Twin
+
+_STEPS_PER_RELEASE = 5
 
 
 def compare(history: History, *sides: type[Twin]) -> None:
@@ -31,7 +33,12 @@ class Comparison:
             self._on_all(Twin.install)
             self._on_all(methodcaller("add_haop"))
             self._check("with haop")
+            self._search_images()
         for number, step in enumerate(self.history.steps, 1):
+            if self.history.stack.releases == "yes" and number % _STEPS_PER_RELEASE == 1:
+                with self._timed("new release"):
+                    self._on_all(moves.deploy_release)
+                    self._check(f"release before step {number}")
             with self._timed(f"{number}. {'+'.join(step)}"):
                 self._same(_take, step)
                 self._check(f"step {number}")
@@ -43,6 +50,12 @@ class Comparison:
             for twin in self.others:
                 twin.restore_haops_folder()
                 twin.eventually("haop status")
+            self._search_images()
+
+    def _search_images(self) -> None:
+        if self.history.stack.copies_folder == "yes":
+            for twin in self.others:
+                twin.require_image_without_secrets()
 
     def _check(self, note: str) -> None:
         self._on_all(Twin.write, note)

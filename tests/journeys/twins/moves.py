@@ -2,7 +2,7 @@
 
 from tests.journeys.twins import routines
 from tests.journeys.twins.routines import OTHER_PORT, UP
-from tests.journeys.twins.twin import Twin
+from tests.journeys.twins.twin import CLUSTER, Twin
 
 
 def copy_data_from_container(twin: Twin) -> None:
@@ -35,6 +35,17 @@ def clone_and_start(twin: Twin) -> str:
         compose down --volumes; rm -r ~/clone""")
 
 
+def deploy_release(twin: Twin) -> None:
+    """Commit all files, check them out into a new folder, and start the stack there. The former folder stays."""
+    releases = twin.host.folder / "releases"
+    release = releases / str(len([*releases.glob("*")])) / twin.folder.name
+    twin.run(f"""
+        git add --all; git commit --allow-empty --message Release
+        git clone . {release}; cp .env init.sql {release}""")
+    twin.folder = release
+    twin.run(f"{UP} --build")
+
+
 def move_within_machine(twin: Twin) -> None:
     _pack(twin)
     _unpack(twin)
@@ -50,12 +61,23 @@ def move_to_new_machine(twin: Twin) -> None:
         docker volume ls --quiet | xargs --no-run-if-empty docker volume rm
         docker images --format '{{.Repository}}:{{.Tag}}' | sed -n '/haop-guard/d; /^haop/p' | xargs -r docker rmi
         docker network prune --force""")
+    twin.run("mkdir -p ~/.local/state/haop; rm -rf ~/former-machine; mv ~/.local/state/haop ~/former-machine")
     routines.reboot_without_home(twin)
     _unpack(twin)
     twin.write("on the new machine")
     if has_haop:
+        _fetch_private_folder(twin)
         twin.exceptions.append("haop up")
         twin.run("haop up --yes")
+
+
+def _fetch_private_folder(twin: Twin) -> None:
+    """Follow the hint of haop if the archive had only links to its secrets."""
+    if (link := twin.folder / CLUSTER / ".env").is_symlink():
+        refused, private = twin.attempt("haop up --yes"), link.readlink().parent
+        assert (refused.returncode, str(private) in refused.stderr) == (2, True), refused.stderr
+        twin.exceptions.append("the private folder")
+        twin.run(f"mkdir -p {private.parent}; cp -a ~/former-machine/{private.name} {private}")
 
 
 def _pack(twin: Twin) -> None:

@@ -17,6 +17,8 @@ DIMENSIONS = {
     "engine": ("old", "current"),
     "stop_with_stack": ("yes", "no"),
     "primary": ("db1", "db2"),  # at the first step; the owner's volume has the files of db1
+    "copies_folder": ("no", "yes"),  # the application is built with `COPY . .`
+    "releases": ("no", "yes"),  # it is deployed into a new folder now and then; only with its data in a volume
 }
 COMPOSE_FILE = "docker-compose.yml"
 UNTRACKED = (".env", "init.sql", "pg")
@@ -34,6 +36,8 @@ class Stack:
     engine: str
     stop_with_stack: str
     primary: str
+    copies_folder: str
+    releases: str
 
     def __str__(self) -> str:
         return ",".join(f"{name}={value}" for name, value in asdict(self).items())
@@ -62,6 +66,10 @@ class Stack:
             files["image/Dockerfile"] = f"FROM {built.pop('image')}\nCOPY release /release\n"
             files["image/release"] = "1\n"
             built["build"] = "./image"
+        if self.copies_folder == "yes":
+            files |= {"Dockerfile": f"FROM {APPLICATION}\nCOPY . /app\n", ".dockerignore": "pg\n"}
+            services["app"].pop("image", None)
+            services["app"]["build"] = "."
         if self.files == "override":
             files["docker-compose.override.yml"] = "services:\n  db:\n    labels: {site: ours}\n"
         document = {"services": services}
@@ -113,10 +121,14 @@ class Stack:
 
 def drawn(seed: int) -> Stack:
     block, place = divmod(seed, _BLOCK)
-    chosen = {}
+    decks = {}
     for name, values in DIMENSIONS.items():
         chance = random.Random(f"{name} {block}")
         deck = [*values, *chance.sample(values, _BLOCK - len(values))]
         chance.shuffle(deck)
-        chosen[name] = deck[place]
+        decks[name] = deck
+    decks["releases"][decks["data"].index("volume")] = "yes"
+    chosen = {name: deck[place] for name, deck in decks.items()}
+    if chosen["data"] == "bind":
+        chosen["releases"] = "no"
     return Stack(**chosen)

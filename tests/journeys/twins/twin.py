@@ -127,7 +127,18 @@ class Twin:
         """haop's commands need it after a `git clean`; the application does not."""
         if not all((self.folder / CLUSTER / name).exists() for name in ("haop.toml", ".env")):
             self.exceptions.append("haop join")
-            self.run(f"haop join {CLUSTER}")
+            self.run("haop join; haop join --take-over" if self.stack.releases == "yes" else "haop join")
+
+    def require_image_without_secrets(self) -> None:
+        """Build the folder, and search the image for the passwords and the keys of haop."""
+        self.restore_haops_folder()
+        found = self.run(f"""
+            patterns=$(sed -n 's/^REPLICATION_PASSWORD=//p' {CLUSTER}/.env); test -n "$patterns"
+            docker build --quiet --tag searched . >&2
+            docker run --rm searched sh -c 'find /app -type f -exec grep -lF -e "$0" -e "$1" -e "$2" {{}} +; true' \
+                "$patterns" 'PRIVATE KEY-----' 'COPY . /app'
+            docker rmi searched >&2""")
+        assert found == "/app/Dockerfile"
 
     def server(self) -> str:
         """Return the container whose PostgreSQL takes the writes."""
