@@ -19,6 +19,11 @@ def test_modules_for_the_status_of_an_adopted_cluster_need_no_templates_or_keys(
     assert not {"jinja2", "cryptography"} & {*run((sys.executable, "-P", "-c", script)).stdout.split()}
 
 
+def test_status_looks_for_edits_without_the_code_of_adoptions() -> None:
+    script = "import sys, haop.steps.drift.findings; print(*sys.modules)"
+    assert "haop.steps.adoption.facts" not in run((sys.executable, "-P", "-c", script)).stdout.split()
+
+
 def rendered(folder: Path, text: str) -> tuple[str, int]:
     """The result, and the number of compilations."""
     environment = Environment(loader=DictLoader({"a": text}), bytecode_cache=TemplateCache(folder), autoescape=True)

@@ -9,7 +9,7 @@ from haop.core.cluster import Cluster
 from haop.model.config.sections import OWN_PARAMETERS
 from haop.model.status import ClusterStatus
 from haop.steps.drift.comparison import Definition, Drift, definition_of, is_same_setting
-from haop.steps.drift.reading import SETTING
+from haop.steps.drift.keys import SETTING
 
 _DEFINITIONS = "SELECT lower(name), coalesce(boot_val, ''), unit, vartype FROM pg_settings"
 

@@ -18,7 +18,7 @@ from haop.model.config.spec import node_image
 from haop.model.status import ClusterStatus
 from haop.steps.drift import alter_system, findings, reading
 from haop.steps.drift.comparison import Drift
-from haop.steps.drift.reading import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
+from haop.steps.drift.keys import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
 from haop.steps.drift.records import BASELINE
 from haop.steps.drift.rollback import Start
 from haop.system.dialogue import Operator

@@ -4,14 +4,16 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from haop.model.config.spec import ClusterSpec
 from haop.model.values import parse_duration, parse_size
-from haop.steps.adoption import rules
-from haop.steps.adoption.facts import OldServer
-from haop.steps.drift.reading import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, Reading, kind_of, name_of
+from haop.steps.drift.keys import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of, name_of
 from haop.steps.drift.records import Baseline
+
+if TYPE_CHECKING:
+    from haop.steps.adoption.facts import OldServer
+    from haop.steps.drift.reading import Reading
 
 _BOOLEANS = {"true": "on", "yes": "on", "1": "on", "false": "off", "no": "off", "0": "off"}
 _TEXTS_IN_ANY_CASE = frozenset({"client_encoding", "datestyle", "log_connections", "timezone"})
@@ -64,7 +66,7 @@ class Drift:
 class Comparison:
     """The keys of a service beside those of the cluster."""
 
-    service: Reading
+    service: "Reading"
     cluster: Mapping[str, str]
     major: int
     definitions: Mapping[str, Definition]  # of the settings; empty without a primary
@@ -110,6 +112,8 @@ class Comparison:
         value, name = self.service.values.get(key), name_of(key)
         if kind_of(key) != SETTING or (name == "max_connections" and value and not value.isdecimal()):
             return value
+        from haop.steps.adoption import rules  # noqa: PLC0415 - takes 15 ms; `haop status` loads this module
+
         return rules.as_in_plain_container({} if value is None else {name: value}, self.major).get(name)
 
     def is_same(self, key: str, first: str | None, second: str | None) -> bool:
@@ -144,8 +148,10 @@ class Comparison:
         return Baseline(service, cluster, written={k: v for k, v in baseline.written.items() if k not in settled})
 
 
-def settings_left_behind(spec: ClusterSpec, server: OldServer, definitions: Mapping[str, Definition]) -> list[str]:
+def settings_left_behind(spec: ClusterSpec, server: "OldServer", definitions: Mapping[str, Definition]) -> list[str]:
     """Return the cluster's settings that the single container lacks after an undo, without their secrets."""
+    from haop.steps.adoption import rules  # noqa: PLC0415 - takes 15 ms; `haop status` loads this module
+
     present = rules.as_in_plain_container(rules.carried_settings(server, len(spec.nodes))[0], server.major)
     return [
         f"{name} = {value}" if _is_public(name, value) else name

@@ -12,7 +12,7 @@ from haop.model.hint import only_up
 from haop.model.status import ClusterStatus
 from haop.steps.drift import alter_system, lost_mounts
 from haop.steps.drift.comparison import Drift
-from haop.steps.drift.reading import DEFAULT_NETWORK
+from haop.steps.drift.keys import DEFAULT_NETWORK
 
 if TYPE_CHECKING:
     from haop.steps.drift.image import ServiceImage

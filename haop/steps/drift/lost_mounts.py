@@ -11,7 +11,7 @@ from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus, NoAnswer, Unreachable
-from haop.steps.drift.reading import MOUNT
+from haop.steps.drift.keys import MOUNT
 
 if TYPE_CHECKING:
     from haop.steps.drift.service import Service

@@ -1,8 +1,4 @@
-"""Reads an adopted service, and a cluster's configuration, into the same keys. The adoption's rules decide the values.
-
-A key is that of Compose, such as `mem_limit`, or a kind and a name: `setting work_mem`, `mount /import`,
-`variable TZ`, `network shop_default`.
-"""
+"""Reads an adopted service, and a cluster's configuration, into the same keys, by the rules of an adoption."""
 
 import hashlib
 import json
@@ -22,10 +18,9 @@ from haop.steps.adoption import container_settings, rules, service_keys
 from haop.steps.adoption.facts import ContainerSettings
 from haop.steps.adoption.service_keys import KeyHandling
 from haop.steps.drift import server_settings
+from haop.steps.drift.keys import DEFAULT_NETWORK, MOUNT, NETWORK, SETTING, VARIABLE, kind_of
 from haop.steps.drift.server_settings import MountedFiles
 
-SETTING, MOUNT, VARIABLE, NETWORK = "setting", "mount", "variable", "network"
-DEFAULT_NETWORK = "default network"
 LIMITS = {"mem_limit": "memory", "cpus": "cpus", "shm_size": "shm_size", "platform": "platform"}  # to keys of [compose]
 LISTS = ("extra_hosts", "dns", "dns_search")
 _OF_CONTAINER = frozenset({"mem_limit", "cpus", "shm_size", MOUNT, *LISTS})
@@ -48,14 +43,6 @@ class Reading:
         """Return whether the key was read, so that the service lacks it if `values` do."""
         is_read = self.kinds is None or kind_of(key) in self.kinds
         return is_read and key not in self.unknown and (key in self.values or kind_of(key) not in self.unknown)
-
-
-def kind_of(key: str) -> str:
-    return key.partition(" ")[0]
-
-
-def name_of(key: str) -> str:
-    return key.partition(" ")[2]
 
 
 def of_cluster(spec: ClusterSpec, env: Mapping[str, str]) -> dict[str, str]:

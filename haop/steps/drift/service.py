@@ -21,7 +21,8 @@ from haop.model.status import ClusterStatus
 from haop.steps.drift import alter_system, image, reading
 from haop.steps.drift.comparison import Comparison, Drift
 from haop.steps.drift.image import ServiceImage
-from haop.steps.drift.reading import DEFAULT_NETWORK, SETTING, Reading, kind_of
+from haop.steps.drift.keys import DEFAULT_NETWORK, SETTING, VARIABLE, kind_of
+from haop.steps.drift.reading import Reading
 from haop.steps.drift.records import BASELINE, Baseline
 
 
@@ -100,7 +101,7 @@ def awaits_restart(cluster: Cluster, status: ClusterStatus, keys: list[str]) -> 
         if found := runtime.containers(node.name).inspect(node.name):
             runs = reading.of_container(found, spec)
             waiting |= {key for key in filter(runs.covers, keys) if runs.values.get(key) != configured.get(key)}
-    if variables := {key for key in keys if kind_of(key) == reading.VARIABLE}:
+    if variables := {key for key in keys if kind_of(key) == VARIABLE}:
         services = cluster.engine.services().values()
         waiting |= variables if any(map(runtime.needs_restart_for_secrets, services)) else set()
     if any(kind_of(key) == SETTING for key in keys):
@@ -169,7 +170,7 @@ def _first_baseline(
     """Return the baseline of a service that haop has not read since its adoption, its restore or its move."""
     trusted = frozenset[str]()
     if is_new:  # the adoption has asked the server, whose ALTER SYSTEM overrides its files
-        trusted = frozenset({SETTING, kind_of(DEFAULT_NETWORK)})
+        trusted = frozenset({SETTING, VARIABLE, kind_of(DEFAULT_NETWORK)})
     elif cluster.project.spec.hosts:  # a move leaves the limits of the old machine behind
         trusted = frozenset(reading.LIMITS)
     baseline = comparison.first_baseline(trusted=trusted)

@@ -10,6 +10,7 @@ from haop.model.config.spec import NodeSpec
 from haop.steps.adoption.service_keys import KEYS, KeyHandling
 from haop.steps.drift import carry, reading
 from haop.steps.drift.comparison import Comparison, Definition, definition_of, is_same_setting
+from haop.steps.drift.keys import DEFAULT_NETWORK
 from tests.observed import haop_toml
 
 pytestmark = pytest.mark.quick
@@ -43,7 +44,7 @@ def compared(spec=SPEC, env=None, top=None, **keys):
     merged = {"name": "shop", "services": {"db": SERVICE | keys}, "volumes": {"data": {"name": "shop_data"}}}
     merged |= {"networks": {name: {"name": f"shop_{name}"} for name in ("default", "back")}, **(top or {})}
     service = reading.of_service(merged, "db", spec, "/shop", {"LANG": "C"})
-    cluster = reading.of_cluster(spec, env or {}) | {reading.DEFAULT_NETWORK: "joined"}
+    cluster = reading.of_cluster(spec, env or {}) | {DEFAULT_NETWORK: "joined"}
     return Comparison(service=service, cluster=cluster, major=18, definitions=DEFINITIONS)
 
 
