@@ -211,7 +211,7 @@ def test_a_locked_store_restores_the_last_minute_also_without_haop_and_after_jun
     done = haop(*where, "backup", "list", "--offsite")
     assert (done.code, "--store-as-of" in done.err) == (1, True), done
     assert newest in haop(*where, "backup", "list", "--offsite", "--store-as-of", intact, "--json").out
-    done = haop(*where, "up", "--from-backup", "--store-as-of", intact, "--yes")
+    done = haop(*where, "restore", "cluster", "--store-as-of", intact, "--yes")
     again = Cluster.of(shop.project)
     assert rows(again) == {*range(1, 22)}, done
     sync_offsite(again)

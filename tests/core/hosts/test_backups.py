@@ -111,7 +111,7 @@ def test_up_from_backup_after_loss_of_all_nodes(haop: Haop, shop: Cluster) -> No
     assert haop(*where, "down", "--volumes", "--yes").code == 0
     plain_up = haop(*where, "up", "--yes")
     assert (plain_up.code, "haop restore cluster" in plain_up.err) == (2, True), plain_up.err
-    done = haop(*where, "up", "--from-backup", "--yes")
+    done = haop(*where, "restore", "cluster", "--yes")
     assert_outcome(done, shop, backup_disk(shop))
     assert rows(shop) == known
     write(shop, 80, 80)

@@ -64,13 +64,13 @@ def test_compose_file_that_arrives_after_the_restore_has_its_password_again(lost
         assert application_sees(new) == ["1001", "7MB"]
 
 
-def test_up_from_backup_writes_the_override_and_names_outdated_settings(lost):
+def test_restore_of_lost_nodes_writes_the_override_and_names_outdated_settings(lost):
     kept = [f"{lost.stack.project.name}/{name}" for name in ("haop.toml", ".env")]
     with lost.new_folder("compose.yaml", *kept, suffix="") as new:
         with_older_setting(new.folder / kept[0])
         new.repository.mkdir()
 
-        printed = new.haop("-C", str(new.project), "up", "--from-backup", "--line", "original", "--yes")
+        printed = new.haop("-C", str(new.project), "restore", "cluster", "--line", "original", "--yes")
         new.up()
 
         assert application_sees(new) == ["1001", "5MB"]

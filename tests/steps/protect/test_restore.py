@@ -158,8 +158,10 @@ def test_new_data_are_not_touched_and_no_backup_expires(shop):
     assert shop.problems(3) == ["other-data"]
     assert "no backup expires" in shop.haop("backup", "prune", code=1)
     assert shop.sql(_TRACES) == "0"
-    shop.haop("restore", "--latest", "--yes")
+    assert "restore to which moment?" in shop.haop("restore", "cluster", "--yes", code=2)
+    shop.haop("restore", "cluster", "--latest", "--yes")
     assert shop.orders() == orders
+    assert int(shop.sql("SELECT nextval('orders_id_seq')")) > 100_000 + orders  # the present values were lost
 
 
 def test_old_copy_is_found_after_it_has_written_past_the_archive(shop, folder):
@@ -220,7 +222,8 @@ def test_lost_machine_comes_back_from_the_offsite_store(shop):
             shutil.rmtree(lost)
         shop.repository.mkdir()
         shop.up()
-        shop.haop("up", "--from-backup", "--yes")
+        assert "in the offsite store" in shop.haop("restore", "cluster", "--latest", "--dry-run")
+        shop.haop("restore", "cluster", "--latest", "--yes")
 
         assert shop.orders() == orders
         assert "OFFSITE_PASSWORD" in shop.haop("protect", "--undo", "--yes")

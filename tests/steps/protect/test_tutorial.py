@@ -16,11 +16,11 @@ from tests.steps.protect.stack import Stack
 
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
-# The reader copies these commands from the previous screen.
-COPIED = ("haop restore --undo", "haop psql --superuser -f")
-# What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL or in a file.
+# The reader copies this command from the previous screen.
+COPIED = "haop undo"
+# What differs between two runs: dates and times, also within names; ages; sizes; positions in the WAL.
 VARIES = re.compile(
-    r"(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= [kMG]?(B|s)\b)|(?<= )[kMG]?B\b|(?<=<stdin>:)\d+"
+    r"(?:\d+ (?:min|s) )+(?=ago)|\S*\d[-:./_T]\w*\d\S*|\d+(?= [kMG]?(B|s)\b)|(?<= )[kMG]?B\b"
 )
 
 
@@ -41,8 +41,8 @@ def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
     assert_first_screen(next(screen for command, _, screen in screens if command.startswith("haop protect db")))
     for command, shown, screen in screens:
         assert not missing(shown, screen), f"{command}\n{screen}"
-        if command.startswith("haop"):  # psql wraps no notice, and haop no SQL that is to be copied
-            terminal.assert_fits(re.sub(r"(?m)^(psql:| *haop psql ).*", "", screen))
+        if command.startswith("haop"):
+            terminal.assert_fits(screen)
 
 
 @pytest.mark.quick
@@ -75,8 +75,8 @@ def run(folder, key):
     environment, screens, screen = environment_with(Path(sys.executable).parent, "compose"), [], ""
     for printed, shown in re.findall(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)", PAGE):
         command = printed.replace("my-backups", BUCKET)
-        if beginning := next(filter(command.startswith, COPIED), None):
-            command = re.search(rf"{beginning} \S+", screen)[0]
+        if command.startswith(COPIED):
+            command = re.search(rf"{COPIED} \S+", screen)[0]
         if command.startswith("docker compose up"):
             (folder / "compose.yaml").write_text(block("yaml"))
         variables = key if "--offsite" in command else {}  # the restore has only the recovery file
