@@ -26,8 +26,9 @@ SQL
     shift 4
     printf '%s\n' "$@" >"$private/live"
     (PGOPTIONS=$options psql_in_copy -v new="$owner" -v wish="$wish" -v folder="$private" -f "$private/prepare.sql" >/dev/null)
-    dump pre-data
+    dump pre-data &
     dump post-data
+    wait "$!"
     cat "$private/manifest"
     printf '%s %s\n' "$(wc -c <"$private/pre-data")" "$(wc -c <"$private/post-data")"
     cat "$private/pre-data" "$private/post-data"
@@ -49,7 +50,7 @@ SQL
 
 dump() {  # a section, into a file of its name: without the two commands of psql, which haop cannot run
     "${bin}pg_dump" --host "$private" --username "$owner" --no-password --schema "$owner*" --section "$1" --no-owner --no-acl \
-        --no-publications --no-subscriptions --no-security-labels --no-tablespaces --encoding UTF8 >"$private/dump"
+        --no-publications --no-subscriptions --no-security-labels --no-tablespaces --encoding UTF8 >"$private/$1.dump"
     awk '!key && $1 == "\\restrict" { key = $2; next } key && $0 == "\\unrestrict " key { next } { print }' \
-        "$private/dump" >"$private/$1"
+        "$private/$1.dump" >"$private/$1"
 }

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 
 import typer
 
-from haop.backup.recovery import Recovery
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import open_cluster
 from haop.cli.options import folder
@@ -86,34 +85,34 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
         from haop.cli.commit_choice import choose
 
         target, selection = choose(cluster, selection)
-    restore.destination(cluster, selection)
-    recovery = Recovery.plan_temporary(cluster, target, terminal, accept_loss=request.accept_loss)
+    plan = restore.plan(cluster, selection, target, checks, terminal, accept_loss=request.accept_loss)
+    recovery = plan.recovery
     shown = _warn(recovery.remarks)
-    restore.check(cluster, recovery, checks)
     if request.dry_run:
         then = ["then move back what is gone; a table that exists is never replaced"] * request.applies
         show(screen.plan(checks, [results.tables_plan(spec, selection, recovery), *then]), as_json)
         return
     if request.applies:
         terminal.confirm(f"Bring back {selection}?", only_possible=True)
-    restored = restore.execute(cluster, recovery, selection, checks, terminal)
-    _warn([remark for remark in recovery.remarks if remark not in shown])
-    details, source = results.tables(spec, selection, restored), results.source(recovery)
-    notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE])]
-    finish.record_gaps(restored, checks)
-    _warn(results.gaps(restored))
-    if not (request.applies and restored.move_back and restored.moves.are_gone):
-        last, step = results.next_step(cluster.project, selection, restored)
-        outcome = checks.outcome([*results.copies(restored), source], step)
-        show(screen.before_file(outcome, [*details, f"restored {source}", *notes, *last]), as_json)
-        return
-    command = psql_command(cluster.project, selection.database, restored.move_back, restored.file)
-    with _leaving_the_file(terminal, command, ", ".join(restored.manifest.schemas)):
-        _ask(terminal, details, f"Bring back {results.returning(restored)}?")
-        finish.move_back(cluster, selection.database, restored, checks, terminal)
-    for line in results.not_moving(restored):
-        checks.note(line)
-    show(screen.result(checks.outcome([*results.moved(restored), source])), as_json)
+    with restore.execute(cluster, plan, checks, terminal) as restored:
+        _warn([remark for remark in recovery.remarks if remark not in shown])
+        details, source = results.tables(spec, selection, restored), results.source(recovery)
+        notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE])]
+        finish.record_gaps(restored, checks)
+        _warn(results.gaps(restored))
+        if request.applies and restored.move_back and restored.moves.are_gone:
+            command = psql_command(cluster.project, selection.database, restored.move_back, restored.file)
+            with _leaving_the_file(terminal, command, ", ".join(restored.manifest.schemas)):
+                _ask(terminal, details, f"Bring back {results.returning(restored)}?")
+                finish.move_back(cluster, selection.database, restored, checks, terminal)
+            for line in results.not_moving(restored):
+                checks.note(line)
+            result = screen.result(checks.outcome([*results.moved(restored), source]))
+        else:
+            last, step = results.next_step(cluster.project, selection, restored)
+            outcome = checks.outcome([*results.copies(restored), source], step)
+            result = screen.before_file(outcome, [*details, f"restored {source}", *notes, *last])
+    show(result, as_json)
 
 
 def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) -> None:

@@ -146,7 +146,6 @@ def load_dump(endpoint: Endpoint, loader: Loader, dump: TableDump, *, is_publish
             for tables, statement in manifest.loads:
                 rows.update(dict.fromkeys(tables, copy_rows(link, statement, dump.rows())))
         _require_all_rows(manifest, rows, dump.counts())
-        dump.finish()
         for statement in manifest.sequences:
             link.execute(statement.encode())
         _run_section(link, dump.after)

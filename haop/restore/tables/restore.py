@@ -1,11 +1,13 @@
 """`haop restore table`: restores tables into a new schema of the live database."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, nullcontext
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from haop.backup.changes.names import record as record_names
+from haop.backup.choice import Target
 from haop.backup.identifiers import quoted
 from haop.backup.records import TABLE_RESTORES
 from haop.backup.recovery import Recovery
@@ -34,6 +36,7 @@ from haop.system import private_files
 from haop.system.alongside import alongside
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 _CATALOG_SECONDS = 120.0
 
@@ -96,23 +99,49 @@ def _require_loader(link: BoundedConnection, role: str, database: str, *, is_dec
         raise Refused(f"{role} may not create a schema in {database}", hint=hint)
 
 
-def check(cluster: Cluster, recovery: Recovery, checks: Preflight) -> None:
-    """Run the checks that need no recovered server."""
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What a restore of tables will recover, and the primary that gets them."""
+
+    selection: TableSelection
+    recovery: Recovery
+    endpoint: Endpoint
+
+
+def plan(
+    cluster: Cluster,
+    selection: TableSelection,
+    target: Target,
+    checks: Preflight,
+    progress: Progress,
+    *,
+    accept_loss: bool,
+) -> Plan:
+    """Plan the recovery, and meanwhile check the primary. Raises the errors of `destination` and of the recovery."""
+    with ThreadPoolExecutor(1) as pool:
+        endpoint = pool.submit(destination, cluster, selection)
+        try:
+            recovery = Recovery.plan_temporary(cluster, target, progress, accept_loss=accept_loss)
+        except HaopError:
+            endpoint.result()  # its error comes first
+            raise
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, recovery))
+    return Plan(selection, recovery, endpoint.result())
 
 
-def execute(
-    cluster: Cluster, recovery: Recovery, selection: TableSelection, checks: Preflight, progress: Progress
-) -> RestoredTables:
+@contextmanager
+def execute(cluster: Cluster, planned: Plan, checks: Preflight, progress: Progress) -> Iterator[RestoredTables]:
     """Recover a temporary server, and load the selected tables with their dependencies into a new live schema.
 
+    The temporary server is deleted during the block, so that an application need not wait for that.
+
     Raises:
-        NoPrimary: there is no primary to copy them to.
-        Refused: the cluster does not have the database, or the primary lacks room.
+        Refused: the primary lacks room.
         HaopError: the restore failed; nothing was changed, unless the hint says what to drop.
     """
     new = f"restored_{SYSTEM_CLOCK.now():%Y%m%d_%H%M%S}"
-    endpoint, admin = destination(cluster, selection), replace(cluster.accounts.admin, database=selection.database)
+    selection, recovery, endpoint = planned.selection, planned.recovery, planned.endpoint
+    admin = replace(cluster.accounts.admin, database=selection.database)
     spec, is_latest = cluster.project.spec, not (recovery.route.time or recovery.route.lsn)
     role = _declared_role(spec, selection)
     login, session = _login(cluster, selection.database, role or spec.owner), settings.session_settings(spec.postgres)
@@ -121,34 +150,37 @@ def execute(
         asked = [*selection.tables, *((schema, None) for schema in selection.schemas)]
         request = script_arguments(link, asked, role if role and as_application else admin.user)
         published = publications.of_all_tables(link)
-    with (
-        _advising_an_earlier_time(),
-        audited(cluster.project, "restore table") as outcome,
-        progress.step(f"recover {selection}: {recovery.route.title}") as say,
-        closing(recovery.run(say, "table", selection.database, new, *request)) as pieces,
-    ):
-        dump = TableDump(pieces)  # the recovery may take hours, and a connection that is idle for so long may be lost
-        needed = room.for_load(dump.manifest.size, is_rewritten=bool(published))
-        checks.run(Check.ROOM, lambda: room.for_rows(cluster, needed))
+    with ExitStack() as cleanup:
         with (
-            nullcontext(Loader(replace(login, session=session), login.user))
-            if login and as_application
-            else load.temporary_loader(
-                endpoint, admin, dump.manifest, session, owner=selection.role, group=None if login else GROUP
-            )
-        ) as loader:
-            loaded = load.load_dump(endpoint, loader, dump, is_published=bool(published))
-        with (
-            # Else `haop backup changes` might list the drop of the new schema as a mistake.
-            alongside(lambda: record_names(cluster)),
-            _advising_to_drop(dump.manifest),
-            connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link,
+            _advising_an_earlier_time(),
+            audited(cluster.project, "restore table") as outcome,
+            progress.step(f"recover {selection}: {recovery.route.title}") as say,
         ):
-            restored = _finish(cluster, link, selection, dump.manifest, loaded, is_latest=is_latest)
-            checks.run(Check.PUBLICATIONS, lambda: _of_publications(link, published, restored.moves))
-        rows = sum(count for table, count in restored.tables if table.whole)
-        outcome.detail = f"{selection} of {selection.database} into {new}, {rows} rows"
-    return restored
+            pieces = cleanup.enter_context(closing(recovery.run(say, "table", selection.database, new, *request)))
+            dump = TableDump(pieces)  # that may take hours, and a connection that is idle for so long may be lost
+            needed = room.for_load(dump.manifest.size, is_rewritten=bool(published))
+            checks.run(Check.ROOM, lambda: room.for_rows(cluster, needed))
+            with (
+                nullcontext(Loader(replace(login, session=session), login.user))
+                if login and as_application
+                else load.temporary_loader(
+                    endpoint, admin, dump.manifest, session, owner=selection.role, group=None if login else GROUP
+                )
+            ) as loader:
+                loaded = load.load_dump(endpoint, loader, dump, is_published=bool(published))
+            # Without the names, `haop backup changes` might list the drop of the new schema as a mistake.
+            cleanup.enter_context(alongside(lambda: _await_deletion(dump), lambda: record_names(cluster)))
+            with _advising_to_drop(dump.manifest), connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
+                restored = _finish(cluster, link, selection, dump.manifest, loaded, is_latest=is_latest)
+                checks.run(Check.PUBLICATIONS, lambda: _of_publications(link, published, restored.moves))
+            rows = sum(count for table, count in restored.tables if table.whole)
+            outcome.detail = f"{selection} of {selection.database} into {new}, {rows} rows"
+        yield restored
+
+
+def _await_deletion(dump: TableDump) -> None:
+    with tolerated("the temporary server may be left until the next restore"):  # all rows have arrived, and are counted
+        dump.finish()
 
 
 def _of_publications(link: BoundedConnection, published: Sequence[str], moves: Moves) -> Iterator[Remark]:
@@ -204,17 +236,17 @@ def _finish(
     load.reassign_constructors(link, manifest)
     names = live_names(link, [schema.name for schema in manifest.homes])
     moves = plan_moves(manifest.objects, manifest.needs, names, owner)
-    plan, file = None, TABLE_RESTORES.path(cluster.project) / f"{manifest.schemas[0]}.sql"
+    move, file = None, TABLE_RESTORES.path(cluster.project) / f"{manifest.schemas[0]}.sql"
     if moves.subjects:
         spec = cluster.project.spec
         final_owner = selection.role or load.former_owner(manifest, load.roles(link)) or owner
         can_log_in = spec.deployment.manages_nodes and owner == _declared_role(spec, selection)
-        plan = move_back.plan(link, manifest, names, owner, final_owner, can_log_in=can_log_in)
+        move = move_back.plan(link, manifest, names, owner, final_owner, can_log_in=can_log_in)
         private_files.ensure_folder(file.parent)
-        private_files.write(file, move_back_file.render(plan, loaded.checksum, spec.postgres))
-        transaction = move_back_file.transaction(plan, loaded.checksum, spec.postgres)
+        private_files.write(file, move_back_file.render(move, loaded.checksum, spec.postgres))
+        transaction = move_back_file.transaction(move, loaded.checksum, spec.postgres)
     tables = [(each, loaded.rows.get(each.key, 0)) for each in manifest.objects if each.listed]
     live = [*originals.find(link, manifest.objects)]
     return RestoredTables(
-        manifest, tables, owner, load.left_out(manifest, owner), moves, live, is_latest, plan, file, transaction
+        manifest, tables, owner, load.left_out(manifest, owner), moves, live, is_latest, move, file, transaction
     )
