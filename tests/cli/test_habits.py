@@ -27,7 +27,15 @@ from tests.cli.test_widths import status
 from tests.conftest import Haop
 
 HAOP = (sys.executable, "-m", "haop")
-REQUIRED = {"rejoin": ("db1",), "rebuild": ("db1",), "drill run": ("kill",)}
+REQUIRED = {
+    "rejoin": ("db1",),
+    "rebuild": ("db1",),
+    "drill run": ("kill",),
+    "undo": ("0/1",),
+    "restore table": ("orders", "--latest"),
+    "restore file": ("uploads",),
+    "restore machine": ("--production",),
+}
 
 
 def commands(command: Any = None, words: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:

@@ -51,6 +51,7 @@ _WHICH = Hint(
     "haop restore file PATH, haop restore cluster, or haop restore machine FILE",
     "restore",
 )
+_OF_EVERY_RESTORE = {"dry_run", "yes", "as_json"}
 _OFFSITE = "Read the offsite store; default: the repository, if it is on this machine."
 
 app = typer.Typer(cls=HabitGroup, rich_markup_mode=None)
@@ -384,7 +385,7 @@ def machine(
             image=image,
             dry_run=dry_run,
         )
-    elif given_options(ctx.params) - {"dry_run", "yes", "as_json"} == {"production"}:
+    elif given_options(ctx.params) - _OF_EVERY_RESTORE == {"production"}:
         request = ProductionRequest(dry_run=dry_run)
     else:
         hint = Hint(
