@@ -86,6 +86,7 @@ def _name_lost_mount(cluster: Cluster, error: HaopError) -> None:
     for finding in findings.of_containers(cluster, observed):
         if finding.code == "mount-lost":
             error.message, error.hint = f"{finding.message}: {error.message}", finding.hint
+            error.exit_code = HaopError.exit_code  # whichever step has noticed the node that Docker keeps restarting
             return
 
 

@@ -64,10 +64,7 @@ def test_hints_lead_out_after_a_mounted_library_was_deleted(folder):
         shutil.rmtree(folder / "ext")
         stack.compose("stop", "db")
         stack.attempt("up", "--detach", "db")
-        done = shop.attempt("up")
-        said = " ".join(done.stderr.split())
-        print(done.returncode, said)
-        assert done.returncode, said  # which code depends on whether Docker is just restarting the primary
+        said = shop.script("up", 1)
         assert f"error: the source of the mount {folder}/ext:/ext was deleted" in said
         assert CARRY in said.rpartition("hint:")[2]
         assert f"{folder}/ext:/ext" in first_finding(shop)["message"]
