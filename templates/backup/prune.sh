@@ -56,12 +56,12 @@ print_retention() {
     echo "place $repository"
     if [ -z "$HAOP_KEEP" ]; then return; fi
     HAOP_KEEP=$(keep_for_schedule)
-    periodic=$(periodic_backups)
     retention_with_ends
     for history in $(former_histories); do use_history "former/$history"; retention_with_ends; done
 }
 
 retention_with_ends() {  # of one history
+    periodic=$(cat "$repository/periodic" 2>/dev/null || true)  # a weekly backup has its later WAL until a prune lists it there
     { retention "$periodic"; list_backups; } | awk 'NF == 4 { fate[$1] = $2; next } { print "backup", $1, ($1 in fate ? fate[$1] : "window"), $7 }'
 }
 

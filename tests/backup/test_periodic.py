@@ -24,10 +24,8 @@ class Calendar:
         self.home, self._folder, self._segment, self._last = folder / "backups", folder, 0, "-"
         cluster = with_repository(support.make_project(folder / "shop"), self.home, f'keep = "7d"\nminimum = 1\n{keys}')
         self.environment = cluster.services()["backup"].environment
-        script = cluster.stack()["backup.sh"]
-        (folder / "backup.sh").write_text(
-            script.replace("    passwords)", "    keep_for_schedule) $action ;; passwords)")
-        )
+        self.cluster, self.script, script = cluster, folder / "backup.sh", cluster.stack()["backup.sh"]
+        self.script.write_text(script.replace("    passwords)", "    keep_for_schedule) $action ;; passwords)"))
         (folder / "passfile").touch()
         (stub := folder / "bin" / "date").parent.mkdir()
         real = shutil.which("date")
@@ -55,9 +53,12 @@ class Calendar:
     def mark(self, day, suffix):
         (self.home / "backups" / f"{backup_id(day)}.{suffix}").touch()
 
-    def run(self, *arguments, **variables):
+    def variables(self, **others):
         own = {"PATH": f"{self._folder}/bin:{os.environ['PATH']}", "HAOP_SECRETS": self._folder, "TODAY": self.today}
-        argv, environment = ("sh", self._folder / "backup.sh", *arguments), {**self.environment, **own, **variables}
+        return {**self.environment, **own, **others}
+
+    def run(self, *arguments, **variables):
+        argv, environment = ("sh", self.script, *arguments), self.variables(**variables)
         return subprocess.run(argv, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
 
     def prune(self, **variables):
@@ -177,7 +178,8 @@ def test_file_snapshots_stay_as_long_as_the_databases_wal(folder):
     calendar.add(*days)
     calendar.mark("2024-02-03", "keep")
     alone = {"2024-02-01": False, "2024-02-03": False}
-    assert calendar.retention() == dict.fromkeys(days, True) | alone  # expired backups still have their WAL
+    # Until a prune, the expired backups and the monthly one still have their WAL.
+    assert calendar.retention() == dict.fromkeys(days, True) | {"2024-02-03": False}
     calendar.prune()
     assert calendar.retention() == dict.fromkeys(days[4:], True) | alone
     calendar.run("switch", "7002")
