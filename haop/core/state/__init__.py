@@ -1,7 +1,7 @@
 """Stored state: every file that haop keeps about a cluster, in `.haop` and in the cluster's state directory.
 
-Begin with `record.py`, which shows how a record is declared, read and written. `core/` has the declarations that the
-core decides on, and each feature has its own in its `records.py`.
+Begin with `record.py`, which shows how a record is declared, read and written. `records/` has the declarations that
+the core decides on, and each feature has its own in its `records.py`.
 
     declarations    finds all declarations, and deletes records by them
     directory       moves records between `.haop` and the state directory

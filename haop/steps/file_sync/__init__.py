@@ -1,6 +1,6 @@
 """Syncs the files of an adopted application to a follower, with rsync through the link. `haop.steps.follow` sets it up.
 
-- What is synced: `survey` and `sizes` examine the source, `plan` chooses, and `recording` makes `synced_mounts`.
+- What is synced: `survey` examines the source, `plan` chooses, and `recording` makes `synced_mounts`.
 - The containers: `supervision` runs `sender` on the source, and `containers` runs `receiver` on the follower. They
   talk by `protocol`, through `tunnel`.
 - One sync of one mount: begin with `mount_sync`, then `differences`. `store` keeps the files that a sync replaces.
