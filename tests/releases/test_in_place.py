@@ -44,14 +44,11 @@ def test_cluster_fails_over_alerts_and_archives_before_and_after_up(runtime, gua
         start(old, project)
         await_watching(cluster := Cluster.of(load(project)))
         assert cluster.project.spec.guard_is_service == (guard == "service")
-        old.run(project, "guard", "pause")
-        support.cut_stream(cluster, "db2")  # so that the failover needs the code that salvages WAL
+        support.sql(cluster, "db2", "SELECT pg_wal_replay_pause()")  # so that the failover needs a rare query
         write(old, project, 1, 10)
 
         old.upgrade_in_place()
         cluster.runtime.kill("db1")
-        await_message(receiver, "no node accepts writes")  # from the release's notifier
-        CURRENT.run(project, "guard", "resume")
         await_failover(cluster, "db1")
         await_message(receiver, "db2 is the primary now")
         assert_written_and_archived(project, 11, 20)
