@@ -324,7 +324,7 @@ def test_tables_whose_names_are_taken_are_named_and_their_file_leads_on(shared: 
     assert "moved back: public.tags" in shop.move_back(printed)
 
     shop.sql("DROP TABLE public.users, public.posts")
-    assert "Run the same haop restore again" in shop.move_back(printed, code=1)
+    assert "Run the same haop restore table again" in shop.move_back(printed, code=1)
 
 
 @on_newest
