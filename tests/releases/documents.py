@@ -250,6 +250,11 @@ def _others() -> Documents:
     yield "(error)", _run("status", code=2)[1]
     remarks = [Remark(verdict, "a remark", "a hint", Check.ROOM) for verdict in Verdict]
     ended = RestoreOutcome(kind=Kind.COPY, restored=["the latest state"], remarks=remarks)
+    checks = Mock(kind=Kind.CLUSTER, remarks=remarks)
+    for command in ("undo", "restore table", "restore file", "restore cluster", "restore machine"):
+        yield f"{command} --dry-run", outcome.plan(checks, ["restore the latest state"])
+    for command in ("undo", "restore table", "restore file"):
+        yield command, outcome.result(ended)
     for command in ("copy", "restore cluster", "restore machine"):
         yield command, outcome.result(ended, status=cluster.started(CLUSTER, SEEN))
     yield "switchover", roles.switchover(Mock(old="db1", new="db2"), [FINDING], done=True)
