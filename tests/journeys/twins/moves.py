@@ -1,6 +1,7 @@
 """The owner's routines that copy the stack's folder or its data to another place."""
 
 from tests.journeys.twins import routines
+from tests.journeys.twins.differences import Difference
 from tests.journeys.twins.routines import OTHER_PORT, UP
 from tests.journeys.twins.twin import CLUSTER, Twin
 
@@ -36,14 +37,21 @@ def clone_and_start(twin: Twin) -> str:
 
 
 def deploy_release(twin: Twin) -> None:
-    """Commit all files, check them out into a new folder, and start the stack there. The former folder stays."""
+    """Commit all files, check them out into a new folder, and start the stack there.
+
+    The former folder stays, except on the adopted twin, which follows a new folder only like a renamed one.
+    """
     releases = twin.host.folder / "releases"
     release = releases / str(len([*releases.glob("*")])) / twin.folder.name
     twin.run(f"""
         git add --all; git commit --allow-empty --message Release
         git clone . {release}; cp .env init.sql {release}""")
-    twin.folder = release
+    former, twin.folder = twin.folder, release
     twin.run(f"{UP} --build")
+    if twin.differs(Difference.RENAMED):
+        twin.run(f"rm -r {former}")
+        twin.remedy(Difference.RENAMED, "up")
+        twin.run(UP)
 
 
 def move_within_machine(twin: Twin) -> None:
