@@ -1,12 +1,19 @@
-"""A Miniflux stack gets backups and alerts first, and automatic failover later: docs/protect.md."""
+"""A Miniflux stack gets backups and alerts, needs each kind of restore, and gets failover: docs/protect.md."""
 
+import json
 import re
+import shutil
 from dataclasses import replace
 from datetime import datetime
 
 import pytest
 
+from haop.core.project.identity import state_directory_of
 from haop.system.waiting import wait_until
+from tests import support
+from tests.applications.installation import clusters
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
 from tests.conftest import require_compose
 from tests.journeys.journey import with_miniflux
 from tests.journeys.steps import PROTECTED
@@ -17,17 +24,22 @@ _BETWEEN = replace(PROTECTED, alerts=False)  # a test message takes seconds, and
 @pytest.mark.timeout(1200)
 @pytest.mark.usefixtures("default_timings")  # a shortened wait would report the new container's initdb as an outage
 @pytest.mark.ci
-def test_from_a_protected_container_to_a_cluster(folder):
+def test_from_a_protected_container_to_a_cluster(folder, monkeypatch):
     require_compose()
-    with with_miniflux(folder) as journey:
-        protect(journey)
+    with Store(docker_bridge()).running() as store, with_miniflux(folder) as journey:
+        with monkeypatch.context() as only_now:
+            for name, value in {"ENDPOINT": store.url, "KEY_ID": KEY_ID, "KEY": KEY}.items():
+                only_now.setenv(f"OFFSITE_{name}", value)
+            protect(journey)
         bring_back_a_dropped_table(journey)
+        undo_an_update(journey)
+        bring_back_a_deleted_file(journey)
         lose_the_volume(journey)
+        lose_the_machine(journey)
         moment, titles = datetime.now().astimezone().isoformat(), all_titles(journey)
         adopt(journey)
         fail_over(journey)
         restore_to(journey, moment, titles)
-        bring_back_a_deleted_file(journey)
 
 
 def all_titles(journey):
@@ -38,7 +50,7 @@ def protect(journey):
     machine, check = journey.machine, journey.check
     started = check.sql("SELECT pg_postmaster_start_time()")
     with journey.step("protection", then=PROTECTED) as writers:
-        machine.run(f"haop protect db --yes --backup {check.repository} --backup-files")
+        machine.run(f"haop protect db --yes --backup {check.repository} --backup-files --offsite s3://{BUCKET}/shop")
         machine.append(f"{journey.cluster}/haop.toml", "[notify]")
         machine.append(f"{journey.cluster}/.env", f'NOTIFY_URLS="{check.receiver.url}"')
         machine.run("haop up")
@@ -53,8 +65,31 @@ def bring_back_a_dropped_table(journey):
     with journey.step("dropped table", then=_BETWEEN):
         sql("DROP TABLE feeds CASCADE")
         (commit,) = re.findall(r"(?m)^ *(\S+) .* dropped public\.feeds", run("haop backup changes"))
-        run(run(f"haop restore --table public.feeds --before {commit}").splitlines()[-1])
-    assert [feed["title"] for feed in journey.check.client.request("GET", "/v1/feeds")] == ["News"]
+        run(f"haop restore table public.feeds --before {commit} --yes")
+    assert feed_titles(journey) == ["News"]
+
+
+def feed_titles(journey):
+    return [feed["title"] for feed in journey.check.client.request("GET", "/v1/feeds")]
+
+
+def undo_an_update(journey):
+    run = journey.machine.run
+    with journey.step("undo", then=_BETWEEN):
+        journey.check.sql("UPDATE feeds SET title = 'Mistake'")
+        changes = json.loads(run("haop backup changes --table public.feeds --json"))["changes"]
+        (commit,) = (each["commit"] for each in changes if each["kind"] == "updated")
+        run(f"haop undo {commit} --yes")
+    assert feed_titles(journey) == ["News"]
+
+
+def bring_back_a_deleted_file(journey):
+    run, notes = journey.machine.run, journey.machine.folder / "notes"
+    notes.write_text("to read")
+    run("haop restore-point with-notes")
+    notes.unlink()
+    run("haop restore file notes --to-name with-notes")
+    assert notes.read_text() == "to read"
 
 
 def lose_the_volume(journey):
@@ -70,7 +105,27 @@ def lose_the_volume(journey):
         assert "has other data than its backups" in text
         assert "restore cluster --latest" in text
         assert "protect --accept-data" in text
-    machine.run("haop restore cluster --latest --yes")
+    assert "not the application's files" in machine.run("haop restore cluster --latest --yes")
+    journey.check(_BETWEEN)
+
+
+def lose_the_machine(journey):
+    """Only the store and the recovery file are left. The new machine has the same paths."""
+    machine, check = journey.machine, journey.check
+    machine.run("haop backup")
+    newest, copied = max(check.repository.glob("backups/*.info")).stem, check.repository / "offsite.backups"
+    machine.run(f"docker restart {journey.cluster}-offsite-1")  # it begins with an upload
+    wait_until(lambda: copied.exists() and newest in copied.read_text(), deadline=180, waiting_for="the upload")
+    (cluster,) = clusters(machine.folder)
+    kept = shutil.copy(next(cluster.project.root.glob(".haop/*-recovery.env")), machine.folder.parent)
+    state = state_directory_of(cluster.project.root)
+    support.destroy(cluster)
+    machine.run("docker compose down --volumes --timeout 0")
+    for each in (state, check.repository, machine.folder):
+        shutil.rmtree(each, ignore_errors=True)
+    machine.folder.mkdir()
+    machine.run(f"haop restore machine {kept} --production --skip-ids --yes")
+    assert (machine.read("notes"), feed_titles(journey)) == ("to read", ["News"])
     journey.check(_BETWEEN)
 
 
@@ -89,19 +144,10 @@ def fail_over(journey):
 
 def restore_to(journey, moment, titles):
     assert all_titles(journey) > titles
-    done = journey.machine.attempt(f"haop restore --to-time {moment} --yes")
+    done = journey.machine.attempt(f"haop restore cluster --to-time {moment} --yes")
     assert (done.returncode, "password" in done.stderr) == (0, False), done
     assert all_titles(journey) == titles
     journey.check.acknowledged &= titles
     journey.check(PROTECTED)
     assert journey.check.sql("SELECT name FROM pg_settings WHERE sourcefile LIKE '%auto.conf' AND name ~ 'wal'") == ""
     assert journey.machine.run("docker compose exec -T db psql -U postgres -Atc 'SHOW is_superuser'") == "on"
-
-
-def bring_back_a_deleted_file(journey):
-    run, notes = journey.machine.run, journey.machine.folder / "notes"
-    notes.write_text("to read")
-    run("haop restore-point with-notes")
-    notes.unlink()
-    run("haop restore --path notes --to-name with-notes")
-    assert notes.read_text() == "to read"
