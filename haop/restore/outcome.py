@@ -4,7 +4,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from haop.errors import Degraded
+from haop.errors import Degraded, Refused
+
+
+class Danger(Refused):
+    """A check has observed that the restore would do harm. Any other error of a check makes its result unknown."""
 
 
 class Kind(StrEnum):

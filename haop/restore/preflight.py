@@ -1,6 +1,6 @@
 """The checks through which every restore goes before it writes, and the record of their results.
 
-A check in `checks/` yields remarks, and raises `Refused` for a danger that it has observed. One that fails, or that the
+A check in `checks/` yields remarks, and raises `Danger` for a danger that it has observed. One that fails, or that the
 restore has not run, is unknown in the outcome.
 """
 
@@ -15,7 +15,7 @@ from haop.core.cluster import Cluster
 from haop.errors import HaopError, Refused
 from haop.model.text import one_line
 from haop.restore.checks import deployment, indexes, overwrite, publications, room, snapshot
-from haop.restore.outcome import Check, Kind, Remark, RestoreOutcome, Verdict
+from haop.restore.outcome import Check, Danger, Kind, Remark, RestoreOutcome, Verdict
 from haop.system.dialogue import Operator
 from haop.system.tolerance import tolerated
 
@@ -61,13 +61,13 @@ class Preflight:
         """Run a check, and record its remarks.
 
         Raises:
-            Refused: the check has observed a danger.
+            Danger: the check has observed a danger.
         """
         self._checked.add(check)
         try:
             for remark in examine():
                 self._report(replace(remark, check=check))
-        except Refused:
+        except Danger:
             raise
         except (HaopError, OSError) as error:
             self._report(_unknown(check, str(error)))

@@ -8,7 +8,7 @@ from haop.backup.files import choice
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
 from haop.backup.files.protocol import Snapshot
 from haop.backup.index_repair import IndexRepair
-from haop.errors import HaopError, Refused
+from haop.errors import Refused
 from haop.model.application_report import Image
 from haop.restore.checks import deployment, indexes, snapshot
 from haop.restore.outcome import Check, Kind, Remark, Verdict
@@ -33,7 +33,7 @@ class Person:
 
 
 def failing():
-    raise HaopError("no answer")
+    raise Refused("cannot use Docker")
 
 
 def passed(kind, *, without=None, **options):

@@ -3,6 +3,7 @@
 SET default_transaction_read_only = off;
 SET client_min_messages = error;
 SET jit = off;
+SET session_replication_role = replica;  -- so that the user's event triggers do not fire
 SET lock_timeout = '1s';  -- only a prepared transaction can hold a lock here
 
 SELECT coalesce(json_agg(used), '[]') AS changed FROM (

@@ -28,11 +28,6 @@ def tables_plan(spec: ClusterSpec, selection: TableSelection, recovery: Recovery
     return f"copy {what} from {recovery.choice.summary}, with backup {recovery.choice.backup.id}"
 
 
-def source(recovery: Recovery) -> str:
-    """Return the state that a recovery has reached, and its backup."""
-    return f"{recovery.choice.summary}, from backup {recovery.choice.backup.id}"
-
-
 def copies(restored: RestoredTables) -> list[str]:
     """Return a line for the copy of each table."""
     return [f"{table.schema}.{table.name} has {count} rows" for table, count in restored.tables]

@@ -74,6 +74,7 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
 def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool) -> None:
     """Restore tables or schemas. Those that are gone move back; the others stay beside the present ones."""
     from haop.cli.output import restore as results
+    from haop.restore import install
     from haop.restore.tables import finish, restore
     from haop.restore.tables.selection import parse_selection
 
@@ -95,8 +96,8 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
     if request.applies:
         terminal.confirm(f"Bring back {selection}?", only_possible=True)
     with restore.execute(cluster, plan, checks, terminal) as restored:
-        _warn([remark for remark in recovery.remarks if remark not in shown])
-        details, source = results.tables(spec, selection, restored), results.source(recovery)
+        install.report_remarks(recovery, checks, terminal, shown=shown)
+        details, source = results.tables(spec, selection, restored), install.summary(recovery)
         notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE])]
         finish.record_gaps(restored, checks)
         _warn(results.gaps(restored))

@@ -21,7 +21,6 @@ from haop.clients.docker.containers import ADOPTED_SERVICE_OF
 from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.core.project.names import ID_KEY
-from haop.errors import HaopError, Refused
 from haop.model.application_report import Image
 from haop.restore.checks.snapshot import file_command
 from haop.restore.outcome import Remark, Verdict
@@ -101,15 +100,12 @@ def _created_after(cluster: Cluster, at: float) -> list[Listed]:
 def _manifest_at(cluster: Cluster, at: float, progress: Progress) -> Manifest | None:
     if not archive_with_files(cluster.project.spec.sidecars):
         return None
-    try:
-        with closing(SharedContainer(repository_of(cluster), {})) as container:
-            listing = restore.list_snapshots(container, datetime.fromtimestamp(at).astimezone(), progress)
-            own = choice.of_cluster(listing.snapshots, cluster.secrets.values[ID_KEY], None)
-            if not own or (chosen := choice.at_time(own, at)).is_late:
-                return None
-            return restore.read_manifest(container, listing, chosen.snapshot, progress)
-    except Refused as error:  # the database can be restored without its snapshots
-        raise HaopError(error.message) from error
+    with closing(SharedContainer(repository_of(cluster), {})) as container:
+        listing = restore.list_snapshots(container, datetime.fromtimestamp(at).astimezone(), progress)
+        own = choice.of_cluster(listing.snapshots, cluster.secrets.values[ID_KEY], None)
+        if not own or (chosen := choice.at_time(own, at)).is_late:
+            return None
+        return restore.read_manifest(container, listing, chosen.snapshot, progress)
 
 
 def _deployment(containers: Sequence[Listed], verb: str) -> str:

@@ -4,14 +4,13 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-from haop.errors import Refused
-from haop.restore.outcome import Remark
+from haop.restore.outcome import Danger, Remark
 
 
 def of_paths(paths: Collection[Path]) -> list[Remark]:
     """Refuse if one of the files that haop would create exists, be it only as a link."""
     if taken := sorted(str(each) for each in paths if os.path.lexists(each)):
-        raise Refused(
+        raise Danger(
             f"the restore would overwrite {', '.join(taken)}",
             hint="put the Compose files where they were on the lost machine; or restore in an empty folder",
         )

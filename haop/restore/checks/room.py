@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
-from haop.errors import HaopError, NoPrimary, Refused
+from haop.errors import HaopError, NoPrimary
 from haop.model.finding import Gap
 from haop.model.service import State
 from haop.model.text import size
-from haop.restore.outcome import Remark, Verdict
+from haop.restore.outcome import Danger, Remark, Verdict
 
 _MOST_RESERVE = 2 * 2**30
 _USUAL_WAL = 2**30  # the default of max_wal_size; PostgreSQL reuses the files beyond it
@@ -42,7 +42,7 @@ def on_node(cluster: Cluster, node: str, needed: int, hint: str) -> list[Remark]
     if isinstance(disk, Gap):
         raise HaopError(disk.why)
     if lack := shortage(needed, disk.free_bytes, disk.size_bytes):
-        raise Refused(f"the database's disk would fill: the restore {lack}", hint=hint)
+        raise Danger(f"the database's disk would fill: the restore {lack}", hint=hint)
     return []
 
 
@@ -79,5 +79,5 @@ def for_clones(recovery: Recovery, *, is_copy: bool) -> Iterator[Remark]:
     clones = len(spec.nodes) - 1 if is_copy else 1
     if lack := shortage(clones * disk.used_bytes, disk.free_bytes, disk.size_bytes):
         if is_copy:
-            raise Refused(f"the copy would fill this machine's disk: its standby {lack}", hint="free some space")
+            raise Danger(f"the copy would fill this machine's disk: its standby {lack}", hint="free some space")
         yield Remark(Verdict.MISSING, f"the clone of a standby {lack}", "free some space, then: haop up")

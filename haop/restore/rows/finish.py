@@ -51,7 +51,7 @@ def doubts(scope: Scope, prepared: Prepared) -> Iterator[Remark]:
             f"{', '.join(names)} has lost rows since; if new rows got their keys, as after setval or from a fixture, "
             "the undo would take those new rows for the lost ones"
         )
-        hint = "in that case do not run the undo, and compare with the earlier rows: " + scope.table_restore(names)
+        hint = "compare with the earlier rows, best before the undo: " + scope.table_restore(names)
         yield Remark(Verdict.UNKNOWN, message, hint)
 
 
