@@ -1,1 +1,1 @@
-"""Carries out the requests of `haop undo`, `haop restore` and `haop copy`: their questions, and their output."""
+"""Carries out the restores of a part of the data: their questions, and their output. Begin with `partial.py`."""
