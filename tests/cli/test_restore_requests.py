@@ -183,7 +183,7 @@ def test_help_is_one_screen_of_its_own_kind(haop, monkeypatch, command):
     others = set().union(*(options for name, options in OWN_OPTIONS.items() if name != command))
     assert {"--dry-run", "--json", *OWN_OPTIONS[command]} <= {word.rstrip(",") for word in words}
     assert not words & (others | FORMER_OPTIONS)
-    assert len(text.splitlines()) <= 36, text
+    assert len(text.splitlines()) <= 24, text
 
 
 @pytest.mark.parametrize("command", ["restore", "up"])

@@ -7,6 +7,7 @@ import typer
 
 from haop.cli.commands import restore_former
 from haop.cli.commands.cluster import up
+from haop.cli.commands.restore_help import RestoreCommand
 from haop.cli.commands.restore_options import (
     AcceptLossOption,
     BeforeOption,
@@ -60,7 +61,7 @@ app = typer.Typer(cls=HabitGroup, rich_markup_mode=None)
 def register(root: typer.Typer) -> None:
     from haop.cli.commands.backup import restore_point
 
-    root.command()(undo)
+    root.command(cls=RestoreCommand)(undo)
     root.add_typer(app, name="restore")
     root.command()(copy)
     root.command("restore-point")(restore_point)
@@ -202,7 +203,7 @@ def restore(
         carry_out(ctx, restore_former.request(ctx.params), yes=yes, as_json=False)
 
 
-@app.command()
+@app.command(cls=RestoreCommand)
 @_RESTORES
 def table(
     ctx: typer.Context,
@@ -257,7 +258,7 @@ def table(
     carry_out(ctx, request, yes=yes, as_json=as_json)
 
 
-@app.command()
+@app.command(cls=RestoreCommand)
 @_RESTORES
 def file(
     ctx: typer.Context,
@@ -288,7 +289,7 @@ def file(
     carry_out(ctx, FileRequest(path=path, target=target, dry_run=dry_run), yes=yes, as_json=as_json)
 
 
-@app.command()
+@app.command(cls=RestoreCommand)
 @_RESTORES
 def cluster(
     ctx: typer.Context,
@@ -333,7 +334,7 @@ def cluster(
     carry_out(ctx, request, yes=yes, as_json=as_json)
 
 
-@app.command()
+@app.command(cls=RestoreCommand)
 @_RESTORES
 def machine(
     ctx: typer.Context,
