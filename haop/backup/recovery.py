@@ -74,6 +74,7 @@ class Recovery:
         self.databases: list[tuple[str, str]] = []
         self.settings: dict[str, str] = {}
         self.has_sequences = False
+        self.unopened: list[str] = []  # a sentence for each database that the recovered data lack
         self.indexes = index_repair.IndexRepair()
         self.disk: StagingDisk | None = None
         self.is_of_this_machine = False  # the backups are those of the cluster that runs here
@@ -301,7 +302,7 @@ class Recovery:
         with progress.step(f"recover {self.route.title}") as say:
             repair = index_repair.script(), "here" if self.is_of_this_machine else "elsewhere"
             lines = b"".join(self.run(say, *purpose, *repair, node=node)).decode().splitlines()
-        unopened = []
+        unopened = self.unopened = []
         for kind, *words in map(str.split, lines):
             if kind == "disk":
                 self.disk = StagingDisk(*(1024 * int(word) for word in words))

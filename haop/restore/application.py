@@ -12,7 +12,6 @@ from haop.core.cluster import Cluster
 from haop.errors import DeadlineExceeded, HaopError
 from haop.restore.preflight import Preflight
 from haop.system.progress import Progress
-from haop.system.tolerance import tolerated
 from haop.system.waiting import wait_until
 
 _RECOVERY_SECONDS = 60.0  # for an application that has lost its connections
@@ -26,9 +25,9 @@ class RunningApplication:
     services: Collection[str]
 
 
-def running(cluster: Cluster) -> RunningApplication | None:
-    """Return the application's running services; None if haop knows none."""
-    with tolerated("the application will not be checked after the restore"):
+def running(cluster: Cluster, checks: Preflight) -> RunningApplication | None:
+    """Return the application's running services; None if haop knows none, or cannot list them."""
+    try:
         spec, application = cluster.project.spec, Application.of(cluster.project)
         if application:
             project, database = application.project.name, application.database
@@ -38,8 +37,10 @@ def running(cluster: Cluster) -> RunningApplication | None:
             return None
         with other_project.opened(project) as docker:
             names = {each.service for each in docker.containers() if each.runs and not each.is_one_off} - {database}
-        return RunningApplication(project, names) if names else None
-    return None
+    except HaopError as error:
+        checks.unknown(f"whether the application runs: {error.message}")
+        return None
+    return RunningApplication(project, names) if names else None
 
 
 def verify(application: RunningApplication, checks: Preflight, progress: Progress) -> None:
@@ -71,4 +72,5 @@ def _problems(application: RunningApplication) -> Iterator[str]:
             return replace(container, health="healthy" if docker.passes_health_check(container) else "unhealthy")
 
         own = [each for each in docker.containers() if each.service in application.services and not each.is_one_off]
-        yield from services.problems([*map(checked, own)], ())
+        yield from services.problems([*map(checked, own)], application.services)
+    yield from (f"{name} has no container" for name in sorted({*application.services} - {each.service for each in own}))

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
 
-from haop.addons.unreplicated import unlogged
 from haop.backup import repository
 from haop.backup.recovery import Recovery
 from haop.backup.service import BackupService
@@ -21,7 +20,7 @@ from haop.model.hint import Hint
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.restore import application, old_data, sequences
-from haop.restore.install import Destination, install, report_remarks
+from haop.restore.install import Destination, install, report_remarks, report_unlogged
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest
 from haop.system.dialogue import Operator, on_interrupt
@@ -78,8 +77,7 @@ def plan(cluster: Cluster, request: ClusterRequest, checks: Preflight, operator:
     recovery = Recovery.plan_for_running(cluster, source.target, operator, accept_loss=source.accept_loss)
     node = node_to_restore(recovery.service, primary)
     report_remarks(recovery, checks, operator)
-    for finding in unlogged.warnings(cluster, "after a restore"):
-        operator.warn(finding.message)
+    report_unlogged(cluster, "after a restore", checks, operator)
     checks.check_plan(cluster, recovery, node)
     planned = Plan(recovery, node, pairing.follower_of(cluster.project.records))
     return _with_sequences(cluster, planned, request, operator)
@@ -92,7 +90,7 @@ def restore(cluster: Cluster, planned: Plan, checks: Preflight, operator: Operat
         operator.confirm_name("This replaces the data of the whole cluster.", cluster.project.spec.name)
     checks.acknowledge()
     shown = planned.recovery.remarks
-    restoring, before = ClusterRestore(cluster, planned, checks, operator), application.running(cluster)
+    restoring, before = ClusterRestore(cluster, planned, checks, operator), application.running(cluster, checks)
     with on_interrupt(operator.caution, lambda: restoring.interrupted):
         assessment = restoring.run(operator.consent)
     report_remarks(planned.recovery, checks, operator, shown=shown)

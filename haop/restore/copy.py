@@ -10,7 +10,6 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from haop.addons.unreplicated import unlogged
 from haop.backup import folder as repository_folder
 from haop.backup import vacuum
 from haop.backup.config import Archive, Offsite
@@ -28,7 +27,7 @@ from haop.errors import Refused
 from haop.model.config.container import NODE, image_name
 from haop.model.config.sections import IMAGE
 from haop.model.config.spec import POSTGRES_VERSIONS, ClusterSpec
-from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks
+from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks, report_unlogged
 from haop.restore.nodes import Restored
 from haop.restore.origin import Origin
 from haop.restore.preflight import Preflight
@@ -59,8 +58,7 @@ def restore(source: Cluster, request: CopyRequest, checks: Preflight, operator: 
     with locks.hold_project(cluster.project, "copy"):
         assessment = up.up(cluster, operator, lambda _: True)
     vacuum.rebuild_visibility_maps(cluster, operator)
-    for finding in unlogged.warnings(cluster, "in the copy"):
-        operator.warn(finding.message)
+    report_unlogged(cluster, "in the copy", checks, operator)
     report_remarks(recovery, checks, operator)
     if servers := _foreign_servers(cluster):
         operator.warn(

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
+from haop.addons.unreplicated import unlogged
 from haop.backup import repository
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
@@ -66,6 +67,15 @@ def report_remarks(recovery: Recovery, checks: Preflight, operator: Operator, *,
             operator.warn(remark)
     if recovery.choice.missing:
         checks.note(f"the restore ends before its target, as accepted: {recovery.choice.reached}")
+    for remark in recovery.unopened:
+        checks.note(remark)
+
+
+def report_unlogged(cluster: Cluster, when: str, checks: Preflight, operator: Operator) -> None:
+    """Warn of unlogged tables and sequences, whose contents no backup has. The outcome repeats that loss."""
+    for finding in unlogged.warnings(cluster, when):
+        operator.warn(finding.message)
+        checks.note(finding.message)
 
 
 def summary(recovery: Recovery) -> str:

@@ -6,7 +6,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from haop.addons.unreplicated import unlogged
 from haop.backup import choice, commands, folder
 from haop.backup.choice import Target
 from haop.backup.config import Archive, Offsite, archives
@@ -29,7 +28,7 @@ from haop.model.lsn import Lsn
 from haop.model.service import State
 from haop.restore import sequences
 from haop.restore.cluster import node_to_restore, require_hosts
-from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks
+from haop.restore.install import Destination, install, note_of_new_cluster, report_remarks, report_unlogged
 from haop.restore.origin import Origin, local_lineages, preview
 from haop.restore.preflight import Preflight
 from haop.restore.request import ClusterRequest, NodesRequest, Source
@@ -164,8 +163,7 @@ def restore(cluster: Cluster, request: NodesRequest, checks: Preflight, operator
     )
     if problem := origin.fetch_rest():
         operator.warn(problem, "they are still there: haop backup list --offsite")
-    for finding in unlogged.warnings(cluster, "after a restore"):
-        operator.warn(finding.message)
+    report_unlogged(cluster, "after a restore", checks, operator)
     return Restored(cluster, assessment, recovery)
 
 

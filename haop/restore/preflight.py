@@ -13,6 +13,7 @@ from haop.backup.files.manifest import Manifest
 from haop.backup.recovery import Recovery
 from haop.core.cluster import Cluster
 from haop.errors import HaopError, Refused
+from haop.model.finding import Finding
 from haop.model.text import one_line
 from haop.restore.checks import deployment, indexes, overwrite, publications, room, snapshot
 from haop.restore.outcome import Check, Danger, Kind, Remark, RestoreOutcome, Verdict
@@ -105,9 +106,12 @@ class Preflight:
                 recovery.discard(self._node)
             raise
 
-    def resumed(self) -> None:
-        """Record that an earlier call has checked and installed the data. The status has what it could not repair."""
+    def resumed(self, findings: Iterable[Finding]) -> None:
+        """Record that an earlier call has checked and installed the data. `findings` have what it could not repair."""
         self._checked |= _OF_DATA
+        for each in findings:
+            if each.code == "collation-changed":
+                self._add(Remark(Verdict.MISSING, each.message, each.hint, Check.COLLATIONS))
 
     def confirm(self) -> None:
         """Ask a person at a terminal whether to go on, if something is missing that no question has covered yet."""

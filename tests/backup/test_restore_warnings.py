@@ -11,6 +11,12 @@ REMOTE = """CREATE FOREIGN DATA WRAPPER remote; CREATE SERVER billing FOREIGN DA
     CREATE USER MAPPING FOR shop SERVER billing"""
 SEQUENCES = """CREATE SEQUENCE public.numbers; CREATE SEQUENCE public.unused; CREATE SEQUENCE public.short AS smallint;
     CREATE SEQUENCE public.imported RESTART 5000000; CREATE SEQUENCE public.wheel MAXVALUE 9 CYCLE"""
+# An index of another C library, in a database that allows no new tables.
+UNFIT_INDEX = """CREATE COLLATION public.sorted (locale = 'C');
+    CREATE TABLE public.words (word text COLLATE public.sorted UNIQUE);
+    UPDATE pg_collation SET collcollate = 'C.utf8', collctype = 'C.utf8', collversion = '1.0' WHERE collname = 'sorted';
+    CREATE FUNCTION public.refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE $$frozen$$; END';
+    CREATE EVENT TRIGGER frozen ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION public.refuse()"""
 AFTER_THE_SKIP = {"numbers": 100002, "unused": 100002, "short": 16385, "imported": 5100001, "wheel": 1}
 
 
@@ -20,6 +26,7 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         support.sql(shop, "db1", "CREATE UNLOGGED TABLE public.baskets AS SELECT 1 AS id", database="shop")
         support.sql(shop, "db1", REMOTE, database="shop")
         support.sql(shop, "db1", SEQUENCES, database="shop")
+        support.sql(shop, "db1", UNFIT_INDEX, database="shop")
         take_backup(shop)
         await_archived(shop)
         warning = "unlogged tables are empty after a restore: shop.public.baskets"
@@ -33,10 +40,11 @@ def test_restores_name_emptied_unlogged_tables_and_a_copy_its_foreign_servers(ru
         with cleaned_up(folder / "staging"):
             assert (done.code, "empty in the copy: shop.public.baskets" in done.err) == (0, True), done
             assert "the same remote data as production's: billing of shop" in done.err
+            assert "rebuilt 1 index: public.words_word_key" in done.out
 
         assert haop(*where, "down", "--volumes", "--yes").code == 0
         done = haop(*where, "up", "--from-backup", "--yes")
-        assert (done.code, warning in done.err) == (0, True), done
+        assert (done.code, warning in done.err, f"note: {warning}" in done.out) == (0, True, True), done
         assert support.sql(shop, "db1", "TABLE public.baskets", database="shop") == []
 
         assert "will be issued again" in done.err

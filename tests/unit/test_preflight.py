@@ -1,18 +1,25 @@
 """The preflight's bookkeeping, the exit code of an outcome, and the checks that decide on values."""
 
+from contextlib import nullcontext
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from haop.backup.files import choice
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
 from haop.backup.files.protocol import Snapshot
+from haop.backup.files.records import Status
 from haop.backup.index_repair import IndexRepair
-from haop.errors import Refused
+from haop.clients.docker.other_project import Container
+from haop.core.cluster import hazards
+from haop.errors import HaopError, Refused
 from haop.model.application_report import Image
+from haop.restore import application, install
 from haop.restore.checks import deployment, indexes, snapshot
 from haop.restore.outcome import Check, Kind, Remark, Verdict
 from haop.restore.preflight import REQUIRED, Preflight
+from haop.system.progress import NO_PROGRESS
 
 MEDIA = Mount(name="media", source="media", location="shop_media")
 FOLDER = Mount(name=".", source=".", location="/srv/shop")
@@ -54,6 +61,20 @@ def test_check_that_did_not_run_is_unknown_and_changes_only_the_code_of_a_new_co
         outcome = checks.outcome([])
         assert [(each.check, each.verdict) for each in outcome.remarks] == [(check, Verdict.UNKNOWN)]
         assert (outcome.exit_code, outcome.document()["complete"]) == (code, False)
+
+
+def test_resumed_restore_starts_no_application_on_an_index_that_is_still_broken():
+    checks = Preflight(Kind.MACHINE, Person())
+    checks.resumed([])
+    assert checks.is_safe_to_start
+    checks.resumed([hazards.of_collation(Mock(database="shop"), "db1", "database shop (2.36, now 2.41)")])
+    assert not checks.is_safe_to_start
+
+
+def test_outcome_repeats_a_database_that_the_operator_has_given_up():
+    checks, lost = Preflight(Kind.CLUSTER, Person()), "the database 'half' cannot be opened in the restored copy"
+    install.report_remarks(Mock(remarks=[lost], unopened=[lost], choice=Mock(missing=None)), checks, Person())
+    assert checks.remarks == [Remark(Verdict.NOTE, lost)]
 
 
 def test_what_is_missing_decides_the_code_and_the_next_step_of_any_spelling():
@@ -128,3 +149,47 @@ def test_container_that_was_only_created_again_is_no_deployment(service, image, 
     container = {"ImageID": image, "Labels": {"com.docker.compose.service": service, CONFIGURATION: keys}}
     earlier = replace(MANIFEST, images=images, configurations={"app": "a"})
     assert deployment.changed_since(earlier, [container]) == [container] * is_deployed
+
+
+@pytest.mark.parametrize(("image", "expected"), [("1", []), ("2", [Verdict.MISSING])])
+def test_deployment_is_found_while_the_application_has_no_containers(monkeypatch, image, expected):
+    def images(identifier):
+        return {"app": Image(name="shop", id=identifier, fingerprint="", published=(f"shop@sha256:{identifier}",))}
+
+    task = Mock()
+    task.status.read.return_value = Status(images=images(image))
+    earlier = replace(MANIFEST, project={"folder": "/srv/shop"}, images=images("1"))
+    monkeypatch.setattr("haop.backup.files.task.Task.of", lambda _: task)
+    monkeypatch.setattr(deployment.Application, "of", lambda _: Mock(database="db"))
+    monkeypatch.setattr(deployment, "Docker", Mock())
+    monkeypatch.setattr(deployment.data_mounts, "containers_of", lambda *_: [])
+    monkeypatch.setattr(deployment, "_crossing_time", lambda _: 1000.0)
+    monkeypatch.setattr(deployment, "_manifest_at", lambda *_: earlier)
+
+    found = [*deployment.of_cluster(Mock(), Mock(), NO_PROGRESS)]
+
+    assert [each.verdict for each in found] == expected
+    assert all("app: shop@sha256:1" in each.message and "restore file /srv/shop" in each.hint for each in found)
+
+
+def test_application_that_cannot_be_listed_is_unknown(monkeypatch):
+    checks = Preflight(Kind.CLUSTER, Person())
+    monkeypatch.setattr(application.Application, "of", Mock(side_effect=HaopError("no answer")))
+    assert application.running(Mock(), checks) is None
+    assert [each.verdict for each in checks.remarks] == [Verdict.UNKNOWN]
+
+
+@pytest.mark.parametrize(
+    ("after", "problem"),
+    [
+        ([Container(id="1", service="app")], None),
+        ([Container(id="1", service="app", state="exited")], "app has ended with exit code 0"),
+        ([], "app has no container"),
+    ],
+)
+def test_service_that_ran_before_the_restore_must_run_after_it(monkeypatch, after, problem):
+    checks = Preflight(Kind.CLUSTER, Person())
+    monkeypatch.setattr(application, "_RECOVERY_SECONDS", 0)
+    monkeypatch.setattr(application.other_project, "opened", lambda _: nullcontext(Mock(containers=lambda: after)))
+    application.verify(application.RunningApplication("shop", {"app"}), checks, NO_PROGRESS)
+    assert [each.message.partition(": ")[2] for each in checks.remarks] == [problem] * bool(problem)

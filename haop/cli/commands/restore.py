@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, assert_never
 
 import typer
 
+from haop.cli import habits
 from haop.cli.commands import restore_former
 from haop.cli.commands.cluster import up
 from haop.cli.commands.restore_help import RestoreCommand
@@ -150,6 +151,7 @@ def undo(
 @app.callback(invoke_without_command=True)
 @_RESTORES
 @listed(Task.BACKUP, 2)
+@habits.hints({" --json": _WHICH})
 def restore(
     ctx: typer.Context,
     undo: HiddenText = None,
@@ -291,6 +293,7 @@ def file(
 
 @app.command(cls=RestoreCommand)
 @_RESTORES
+@habits.hints({"--table --schema": Hint("to leave the other tables as they are: haop restore table NAME", "restore")})
 def cluster(
     ctx: typer.Context,
     before: BeforeOption = None,

@@ -131,8 +131,8 @@ def run(
             swap.resume(cluster.runtime)  # before its first rename, that cancels the earlier restore
         if replacement.pending(cluster.project):
             operator.caution("an earlier call has restored the data, to its own target; they are started")
-            checks.resumed()
             assessment, summary = up.up(cluster, operator, lambda _plan: True), "the data of the earlier call"
+            checks.resumed(assessment.findings)
             operator.warn("the older backups were not fetched", "they are still there: haop backup list --offsite")
         else:
             _create_protected_container(cluster, operator)
