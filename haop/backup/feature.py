@@ -23,7 +23,7 @@ from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
-from haop.model.restore_limits import RestoreLimits
+from haop.model.restore_limits import UNKNOWN_LIMIT, RestoreLimits
 from haop.model.service import State
 from haop.model.status import ClusterStatus
 from haop.model.text import elapsed, size
@@ -175,9 +175,12 @@ class BackupFeature(Feature):
         if not archives(sidecars):
             return None
         from haop.backup import limits, repository  # noqa: PLC0415 - see above
+        from haop.backup.store import recovery_file  # noqa: PLC0415 - see above
 
         reports = [repository.parse_health(each.splitlines()) for each in (cluster.backup_answers or {}).values()]
-        return limits.restorable(reports, SYSTEM_CLOCK.now(), has_store=Offsite.name in sidecars)
+        found = limits.restorable(reports, SYSTEM_CLOCK.now(), has_store=Offsite.name in sidecars)
+        # Until the new store has been opened, the service may report the uploads to the former one.
+        return replace(found, offsite=UNKNOWN_LIMIT) if recovery_file.is_of_another_store(cluster.project) else found
 
 
 def _with_repository_named(spec: ClusterSpec, name: str, finding: Finding) -> Finding:

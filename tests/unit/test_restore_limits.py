@@ -1,12 +1,17 @@
 """Up to when `haop status` and `haop list` say that the database can be restored."""
 
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
+from haop.backup.feature import FEATURE
 from haop.backup.limits import restorable
 from haop.backup.repository import parse_health
+from haop.backup.store import recovery_file
+from haop.core.project import load_folder
 from haop.model.restore_limits import Reach
+from tests import support
 
 NOW = datetime.fromtimestamp(1000, UTC)
 FIRST, SECOND = "19700101T000100Z", "19700101T000500Z"
@@ -55,3 +60,22 @@ def test_limit_is_unknown_without_a_running_service():
 
 def test_the_later_of_two_repositories_counts():
     assert limits("current 995;restorable ", f"current 500;restorable {FIRST}", HERE, has_store=False) == (990, None)
+
+
+def test_uploads_to_the_former_store_do_not_count_for_the_new_one(tmp_path):
+    root = support.make_project(tmp_path / "shop").project.root
+    config, answers = (
+        (root / "haop.toml").read_text(),
+        {"backup": f"{HERE};copied 950;elsewhere {FIRST}".replace(";", "\n")},
+    )
+    with (root / ".env").open("a") as env:
+        env.write("OFFSITE_KEY_ID=id\nOFFSITE_KEY=key\nOFFSITE_PASSWORD=password\n")
+
+    def with_store(url):
+        (root / "haop.toml").write_text(f'{config}\n[backup]\nrepository = "/mnt/b"\n[offsite]\nstore = "{url}"\n')
+        return SimpleNamespace(project=load_folder(root), backup_answers=answers)
+
+    recovery_file.update((cluster := with_store("s3://bucket/old")).project)
+
+    assert FEATURE.restorable(cluster).offsite.reach is Reach.POINT_IN_TIME
+    assert FEATURE.restorable(with_store("s3://bucket/new")).offsite.reach is Reach.UNKNOWN

@@ -46,6 +46,11 @@ def is_outdated(project: Project) -> bool:
     return bool(present := stored(project)) and present != variables(project)
 
 
+def is_of_another_store(project: Project) -> bool:
+    """Return whether a project's recovery file opens other backups than those that the cluster writes."""
+    return is_outdated(project) and not opens_same_backups(stored(project), variables(project))
+
+
 def former_paths(project: Project) -> list[Path]:
     """Return the files that were set aside, the oldest first."""
     return sorted(FORMER_RECOVERY_FILES.path(project).glob("*"))
