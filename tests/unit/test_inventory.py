@@ -9,9 +9,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from haop.cli.output import console, inventory, show
-from haop.core.project import known_folders
-from haop.diagnostics.inventory import workers
+from haop.core.operations import init
+from haop.core.project import known_folders, rendering
+from haop.diagnostics.inventory import projects, workers
 from haop.diagnostics.inventory.containers import UnprotectedContainer
+from haop.diagnostics.inventory.discovery import Trace
 from haop.diagnostics.inventory.problem import NO_ANSWER, Problem
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
 from haop.diagnostics.inventory.survey import Inventory
@@ -20,6 +22,7 @@ from haop.model.health import Health
 from haop.model.hint import Hint
 from haop.model.restore_limits import Reach, RestoreLimit, RestoreLimits
 from tests import support, terminal
+from tests.unit.protect.test_conversion import CONTAINER
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATE = RestoreLimit(Reach.POINT_IN_TIME, NOW - timedelta(minutes=59, seconds=59))
@@ -87,3 +90,11 @@ def test_remembered_folder_is_forgotten_once_it_is_gone(tmp_path, monkeypatch):
     shutil.rmtree(first.root)
     known_folders.remember(second)
     assert known_folders.read() == [second.root]
+
+
+def test_folder_that_an_undo_has_kept_is_no_protected_project(tmp_path):
+    for name, text in init.with_protection(rendering.project_files(CONTAINER), init.Protection("/mnt/backups")).items():
+        (tmp_path / name).write_text(text)
+
+    assert next(projects.examine(Trace(name="shop", folder=tmp_path))) is None
+    assert next(projects.examine(Trace(name="shop", folder=tmp_path, has_applied_volume=True))).step is Step.PROTECTED

@@ -60,7 +60,9 @@ def examine(trace: Trace) -> Iterator[ProjectSummary | None]:
     summary = unexamined(trace)
     try:
         project, problem = _open(trace)
-        if trace.is_only_remembered and not (project and project.is_applied):
+        # `haop protect --undo` may keep the folder, for the password of a store.
+        is_undone = project and project.spec.container and not (trace.state_directory or trace.has_applied_volume)
+        if (trace.is_only_remembered or is_undone) and not (project and project.is_applied):
             yield None
             return
         if not project:

@@ -41,7 +41,7 @@ def survey(start: Path, remark: Callable[[str], None]) -> Inventory:
     """
 
     def on_delay(tasks: Iterable[Task[Any]]) -> None:
-        names = ", ".join(one_line(each.result.name) for each in tasks if each.result)
+        names = ", ".join(dict.fromkeys(one_line(each.result.name) for each in tasks if each.result))
         remark(f"waiting for {names}, at most {workers.TIMEOUT_SECONDS:g} s")
 
     machine = discovery.discover(start)
