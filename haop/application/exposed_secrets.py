@@ -15,7 +15,7 @@ CODE = "secrets-exposed"
 
 
 def findings(project: Project) -> Iterator[Finding]:
-    """Yield a note if a build context or a mount has the project's secrets, or a copy of its recovery file."""
+    """Yield a note if a build context or a mount has the project's secrets, or a copy of a file with them."""
     visible, copies = _examine(project)
     files = [*filter(os.path.exists, exposure.secret_paths(project.root)), *copies]
     if cause := exposure.showing(visible, files):
@@ -24,13 +24,14 @@ def findings(project: Project) -> Iterator[Finding]:
             code="secrets-exposed",
             severity=Severity.INFO,
             message=f"haop's passwords and keys are in {cause.name}: {', '.join(names)}",
-            hint="move them out, with no restart: haop doctor --fix; if an image with them has left this machine, "
-            f"replace haop's passwords, the store's keys and the certificates: haop explain {CODE}",
+            hint="move them out, with no restart: haop doctor --fix; then build the image again; if they may have "
+            "left this machine, as in an image, replace haop's passwords, and any keys of a store and certificates: "
+            f"haop explain {CODE}",
         )
 
 
 def repair(project: Project) -> None:
-    """Move the secrets, and the copies of the recovery file, out of the application's sight.
+    """Move the secrets, and the owner's copies of them, out of the application's sight.
 
     Raises:
         Refused: there is no place for them, or the guard uses `.haop` and that would have to be copied.
@@ -39,6 +40,8 @@ def repair(project: Project) -> None:
     if move := exposure.plan(project.root, visible):
         nearest = next(filter(os.path.exists, (move.parent, *move.parent.parents)))
         is_in_use = project.records == project.dot_haop and not guard_hold.down_since(project)
+        if is_in_use and project.dot_haop.is_symlink():
+            raise Refused(f"the guard uses {project.dot_haop}, which has to be copied; run haop down first")
         if is_in_use and nearest.stat().st_dev != project.dot_haop.stat().st_dev:
             raise Refused(
                 f"the guard uses {project.dot_haop}, and {move.parent} is on another file system; set XDG_STATE_HOME "
@@ -49,7 +52,7 @@ def repair(project: Project) -> None:
 
 
 def _examine(project: Project) -> tuple[list[VisibleFolder], list[Path]]:
-    visible, password = exposure.visible_folders(project.root.parent, exposure.compose_of(project)), None
+    visible, env = exposure.visible_folders(project.root.parent, exposure.compose_of(project)), {}
     with suppress(BadConfiguration):  # another finding reports a missing .env
-        password = env_file.values(project.text(ENV)).get(recovery_copies.PASSWORD)
-    return visible, recovery_copies.beside(project.root, visible, password)
+        env = env_file.values(project.text(ENV))
+    return visible, recovery_copies.beside(project.root, visible, env)

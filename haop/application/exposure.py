@@ -4,7 +4,7 @@
 """
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -19,7 +19,8 @@ from haop.errors import HaopError
 
 # A mount that contains this folder shows Docker's volumes, too: no place on the machine would hide the secrets from it.
 _SYSTEM = Path("/var/lib")
-_BUILD_FILES = ("[Dd]ockerfile*", "*.[Dd]ockerfile", "Containerfile*")
+_BUILD_FILES = ("[Dd]ockerfile*", "*.[Dd]ockerfile", "Containerfile*", ".dockerignore")
+_NESTED_BUILD_FILES = ("docker/[Dd]ockerfile*", ".docker/[Dd]ockerfile*")  # for `docker build -f docker/Dockerfile .`
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +60,7 @@ def visible_folders(folder: Path, known: ComposeProject | None) -> list[VisibleF
         known: the application's Compose project.
     """
     found = [each for project in _projects(folder, known) for each in _declared(project)]
-    top = next((each for each in (folder, *folder.parents) if os.path.lexists(each / ".git")), folder)
-    # `docker build .` needs no Compose file.
-    files = (file for each in (folder, top) for pattern in _BUILD_FILES for file in sorted(each.glob(pattern)))
-    found += (VisibleFolder(file.parent, f"the build context of {file.name}") for file in files if file.is_file())
+    found += _undeclared(folder, contexts={each.path for each in found if each.is_built})
     return [each for each in found if not _SYSTEM.is_relative_to(each.path)]
 
 
@@ -145,6 +143,22 @@ def _declared(project: ComposeProject) -> Iterator[VisibleFolder]:
             source = volumes.get(mount.get("source"), mount.get("source", ""))
             if source.startswith(("/", ".")):
                 yield VisibleFolder(real(source), f"a mount of {name}", is_built=False)
+
+
+def _undeclared(folder: Path, contexts: Collection[Path]) -> Iterator[VisibleFolder]:
+    """Yield the folders with the files of a `docker build .`, from `folder` up to the top of its git repository.
+
+    Without a repository only the parent folder counts, too, unless that is the user's home.
+    """
+    above = (folder, *folder.parents)
+    home = Path(os.path.realpath(os.path.expanduser("~")))  # noqa: PTH111 - it never raises
+    without_git = folder if home in above[:2] else folder.parent
+    top = next((each for each in above if os.path.lexists(each / ".git")), without_git)
+    for context in above[: above.index(top) + 1]:
+        files = (file for each in (*_BUILD_FILES, *_NESTED_BUILD_FILES) for file in sorted(context.glob(each)))
+        for file in filter(os.path.isfile, files):
+            if file.parent == context or not (context == home or file.parent in contexts):
+                yield VisibleFolder(context, f"the build context with {file.relative_to(context)}")
 
 
 def _configuration(project: ComposeProject) -> Mapping[str, Any] | None:

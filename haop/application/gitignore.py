@@ -3,18 +3,20 @@
 import os
 from pathlib import Path
 
-from haop.core.project import CONFIG, STACK, rendering
+from haop.core.project import CONFIG, ENV, STACK, rendering
 from haop.model.config.spec import ClusterSpec
 from haop.system import state_file
 
 NAME = ".gitignore"
+_IGNORES_COPIES = f"# Copies of {ENV}, such as those of an editor.\n{ENV}?*\n!{ENV}.example\n"
 _IGNORES_STACK = f"# haop writes this folder again from {CONFIG}.\n/{STACK}/\n"
 _IGNORES_ITSELF = f"# This file too: a checkout of an older commit would remove it, and leave .env.\n{NAME}\n"
 
 
 def text(spec: ClusterSpec) -> str:
     """Return the `.gitignore` for the project folder of a protected or an adopted service."""
-    return rendering.project_files(spec)[NAME] + (_IGNORES_STACK if spec.container else "") + _IGNORES_ITSELF
+    stack = _IGNORES_STACK if spec.container else ""
+    return rendering.project_files(spec)[NAME] + _IGNORES_COPIES + stack + _IGNORES_ITSELF
 
 
 def write_if_missing(root: Path, spec: ClusterSpec) -> None:

@@ -17,6 +17,7 @@ from haop.application.omissions import Omission
 from haop.clients.docker.containers import IDENTITY
 from haop.clients.docker.daemon import Docker
 from haop.clients.docker.engine import translate_errors
+from haop.core.project import private_folder
 from haop.core.project.location import adopted_projects
 from haop.core.state import directory
 from haop.model.config.spec import ClusterSpec
@@ -116,9 +117,9 @@ def detect_limits(
             closed[name] = storage_omission(storage)
         if IDENTITY in (each.get("Labels") or {}):
             closed[name] = Omission.HAOP_FILES
-    closed |= dict.fromkeys(
-        _path_variants([root, directory.ROOT, *adopted_projects(Path(folder))]), Omission.HAOP_FILES
-    )
+    roots = [root, *adopted_projects(Path(folder))]
+    private = (each.parent for each in map(private_folder.of, roots) if each)
+    closed |= dict.fromkeys(_path_variants([*roots, *private, directory.ROOT]), Omission.HAOP_FILES)
     closed |= dict.fromkeys(_path_variants(repositories), Omission.BACKUPS)
     homes = _path_variants(
         [Path.home(), *(each.pw_dir for each in pwd.getpwall() if not 0 < each.pw_uid < _FIRST_USER)]

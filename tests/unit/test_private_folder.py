@@ -5,14 +5,19 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 
-from haop.application import exposure, recovery_copies
+from haop.application import exposed_secrets, exposure, gitignore, mount_limits, recovery_copies
 from haop.application.compose_project import ComposeProject
 from haop.application.exposure import VisibleFolder
-from haop.core.project import applied, location, private_folder
+from haop.cli.output import protect
+from haop.core.operations.init import Protection
+from haop.core.project import applied, load_folder, location, private_folder, project_folder
+from haop.core.state.records.configuration import APPLIED_CONFIGURATION, PROJECT_FOLDER
 from haop.errors import BadConfiguration, Refused
+from tests import support
 
 
 @pytest.fixture
@@ -25,8 +30,24 @@ def root(tmp_path, monkeypatch):
     return made
 
 
+@pytest.fixture
+def project_root(root):
+    return support.make_project(root.with_name("whole")).project.root
+
+
 def moved(root):
     return private_folder.move(root, private_folder.parent_outside([root.parent]))
+
+
+def put_on_own_file_system(root, monkeypatch):
+    rename = Path.rename
+
+    def rename_within_one_file_system(path, target):
+        if path.is_relative_to(root):
+            raise OSError(errno.EXDEV, "Invalid cross-device link")
+        return rename(path, target)
+
+    monkeypatch.setattr(Path, "rename", rename_within_one_file_system)
 
 
 def plain_files(folder):
@@ -39,11 +60,8 @@ def content(root):
 
 @pytest.mark.parametrize("is_other_file_system", [False, True])
 def test_files_are_read_at_their_old_paths(root, monkeypatch, is_other_file_system):
-    def refuse(*_):
-        raise OSError(errno.EXDEV, "Invalid cross-device link")
-
     if is_other_file_system:
-        monkeypatch.setattr(Path, "rename", refuse)
+        put_on_own_file_system(root, monkeypatch)
 
     folder = moved(root)
 
@@ -151,3 +169,179 @@ def test_recovery_file_is_found_by_its_content(root):
 
     assert sorted(plain_files(folder.parent)) == [".env", "ca.key", "recovery.env.example"]
     assert (folder.parent / "above.txt").read_text() == text
+
+
+def test_deletion_keeps_an_env_that_was_set_aside(root):
+    folder = moved(root)
+    (root / ".env").write_text("OFFSITE_PASSWORD=the only copy\n")
+    subprocess.run(("sed", "-i", "s/.*/A=2/", root / ".env"), check=True)
+    private_folder.settle(root)
+
+    (kept,) = private_folder.delete(root)
+
+    assert ([*folder.iterdir()], kept.read_text(), [*root.iterdir()]) == (
+        [kept],
+        "OFFSITE_PASSWORD=the only copy\n",
+        [],
+    )
+
+
+@pytest.mark.parametrize("step", ["copy2", "rmtree"])
+def test_move_to_another_file_system_goes_on_after_a_failure(root, monkeypatch, step):
+    def fail(path, *_, **__):
+        if path == root / ".haop":
+            (path / "tls/ca.key").unlink()
+        if path.is_relative_to(root):
+            raise OSError(errno.EIO, "Input/output error")
+
+    put_on_own_file_system(root, monkeypatch)
+    with monkeypatch.context() as patched:
+        patched.setattr(shutil, step, fail)
+        with pytest.raises(OSError, match="Input/output"):
+            moved(root)
+
+    private_folder.settle(root)
+
+    assert (content(root), plain_files(root)) == (("A=1\n", "key"), [])
+    assert {each.name for each in private_folder.of(root).iterdir()} == {".env", ".haop", "project-folder"}
+
+
+@pytest.mark.parametrize("name", private_folder.NAMES)
+def test_link_that_leads_on_from_the_private_folder_is_refused(root, tmp_path, name):
+    """A checkout can have a folder with such a name."""
+    inner = moved(root) / name
+    inner.symlink_to(inner.rename(tmp_path / "elsewhere"))
+    with pytest.raises(Refused, match="symbolic link"):
+        location.require_trusted(root)
+
+
+def test_private_folder_is_no_project_folder(root):
+    """After `cd .haop` in a copied folder, a command must not count as one of the original."""
+    (root / "haop.toml").touch()
+    applied_folder = APPLIED_CONFIGURATION.path(moved(root) / ".haop")
+    applied_folder.mkdir(parents=True)
+    with pytest.raises(Refused, match="private folder") as raised:
+        location.find(root / ".haop/tls")
+    assert raised.value.hint.endswith(f"cd {root}")
+
+
+def test_take_over_in_a_copy_leaves_the_record_of_its_original(project_root):
+    moved(root := project_root)
+    project_folder.take_over(load_folder(root))
+    subprocess.run(("cp", "-r", root, copy := root.with_name("copy")), check=True)
+
+    project_folder.take_over(load_folder(copy))
+
+    assert [PROJECT_FOLDER.read(each / ".haop").path for each in (root, copy)] == [str(root), str(copy)]
+
+
+def test_private_folder_stays_while_the_guard_uses_it(project_root, monkeypatch):
+    folder = moved(root := project_root)
+    monkeypatch.setattr(exposure, "visible_folders", lambda *_: [VisibleFolder(folder.parent, "a mount of web")])
+
+    with pytest.raises(Refused, match="haop down"):
+        exposed_secrets.repair(load_folder(root))
+
+    assert private_folder.of(root) == folder
+
+
+def test_snapshots_and_file_sync_leave_the_private_folder_out(project_root, tmp_path, monkeypatch):
+    root = project_root
+    folder, application = moved(root), ComposeProject(name="shop", folder=str(root.parent), files=[])
+    monkeypatch.setattr(mount_limits, "_docker_root_and_volumes", lambda: ("/var/lib/docker", []))
+
+    limits = mount_limits.detect_limits(root, load_folder(root).spec, application, data=None, repositories=())
+
+    assert limits.private([str(tmp_path / "state")]) == {str(folder.parent)}
+
+
+@pytest.mark.parametrize(
+    ("file", "is_exposed"),
+    [
+        ("srv/shop/Dockerfile", True),
+        ("srv/shop/.dockerignore", True),
+        ("srv/shop/docker/Dockerfile.prod", True),
+        ("srv/Dockerfile", True),  # the Compose files are in a folder such as deploy/
+        ("srv/shop/web/Dockerfile", False),
+        ("srv/shop/.docker/Dockerfile", False),  # Compose builds it, with its own folder as the context
+        ("Dockerfile", False),
+    ],
+)
+def test_builds_that_no_compose_file_names(root, tmp_path, monkeypatch, file, is_exposed):
+    config = {"services": {"web": {"build": {"context": ".docker"}}}}
+    monkeypatch.setattr(exposure.compose_project, "configuration", lambda *_, **__: config)
+    (root.parent / "compose.yaml").touch()
+    (tmp_path / file).parent.mkdir(exist_ok=True)
+    (tmp_path / file).touch()
+
+    assert bool(exposure.plan_for(root, None)) is is_exposed
+
+
+@pytest.mark.parametrize(("backup", "is_noted"), [("/srv/shop/backups", True), ("/srv/shop-backups", False)])
+def test_plan_names_a_backup_folder_in_the_build_context(backup, is_noted):
+    move = exposure.Move(Path("/state"), VisibleFolder(Path("/srv/shop"), "the build context of web"))
+    planned = MagicMock(secrets=move, roles=())
+
+    lines = protect.plan(planned, Protection(backup), is_last=False).text
+
+    assert any("with all your data, are in the build context of web" in each for each in lines) is is_noted
+
+
+def test_new_private_folder_names_the_one_that_git_clean_has_left(root, caplog):
+    former = moved(root)
+    private_folder.unlink(root)
+
+    moved(root)
+
+    assert [str(former) in each for each in caplog.messages] == [True]
+
+
+def test_env_that_is_linked_again_is_reported(root, caplog):
+    moved(root)
+    subprocess.run(("sed", "-i", "s/1/2/", root / ".env"), check=True)
+
+    private_folder.settle(root)
+
+    assert "build it again" in caplog.text
+
+
+def test_copies_of_env_and_of_the_recovery_file_are_reported_and_moved(project_root):
+    moved(root := project_root)
+    (root.parent / "Dockerfile").touch()
+    with (root / ".env").open("a") as file:
+        file.write("OFFSITE_PASSWORD=secret\n")
+    shutil.copy(root / ".env", root / ".env.bak")
+    for copy in (root / "notes", root.parent / "rec.env"):
+        copy.write_text("OFFSITE_STORE=s3://a/b\nOFFSITE_PASSWORD=secret\n")
+    (root / ".env.mine").write_text("A=1\n")
+
+    (note,) = exposed_secrets.findings(load_folder(root))
+    exposed_secrets.repair(load_folder(root))
+
+    assert note.message.endswith(": rec.env, whole/.env.bak, whole/notes")
+    assert [*exposed_secrets.findings(load_folder(root))] == []
+    assert (root / ".env.bak").read_text() == (root / ".env").read_text()
+
+
+def test_git_takes_no_copy_of_env(project_root):
+    (project_root / ".gitignore").write_text(gitignore.text(load_folder(project_root).spec))
+    for name in (".env.bak", ".env~"):
+        shutil.copy(project_root / ".env", project_root / name)
+    for command in ("init", "add --all", "ls-files .env*"):
+        done = subprocess.run(("git", *command.split()), cwd=project_root, capture_output=True, text=True, check=True)
+    assert done.stdout.split() == [".env.example"]
+
+
+def test_moved_main_folder_does_not_yield_to_the_release_that_it_has_replaced(project_root, tmp_path, monkeypatch):
+    former, release, final = project_root, project_root.with_name("release"), project_root.with_name("moved")
+    (state := tmp_path / "records").mkdir()
+    monkeypatch.setattr(project_folder, "_record_folders", lambda project: [state, project.dot_haop])
+    monkeypatch.setattr(project_folder, "_may_share_resources", lambda folder, _: folder.exists())
+    project_folder.claim(load_folder(former))
+    for copy in (release, staging := former.with_name("staging")):
+        shutil.copytree(former, copy)
+    project_folder.take_over(load_folder(release))
+    shutil.copytree(release, final)
+    shutil.rmtree(release)
+
+    assert [project_folder.find(load_folder(each), [former]) for each in (final, staging)] == [None, former]

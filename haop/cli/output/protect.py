@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
+from pathlib import Path
 
 from haop.agent.maintenance import DATABASE
 from haop.backup.config import Offsite, archive_with_files
@@ -52,6 +53,8 @@ def _plan_lines(planned: Plan, protection: Protection, *, is_detailed: bool) -> 
     yield f"  folder    {planned.root}"
     if planned.secrets:
         yield f"  secrets   {planned.secrets.summary}"
+        if protection.backup and Path(protection.backup).is_relative_to(planned.secrets.cause.path):
+            yield f"note: the backups, with all your data, are in {planned.secrets.cause.name}; choose another --backup"
     if facts.edited:
         yield f"note: the reload also applies your own changes of {', '.join(facts.edited)}"
     if facts.can_add_rules and not facts.keeps_rules:

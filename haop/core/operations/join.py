@@ -147,6 +147,7 @@ def _provide_service(cluster: Cluster, folder: Path) -> None:
         raise Refused(f"{cluster.project.spec.name} takes no writes, because of a move", hint="see where: haop status")
     if cluster.runtime.has_newer_secrets():
         raise Refused(shared_files.BEHIND, hint=shared_files.TAKE_OVER)
+    private_folder.settle(cluster.project.root)  # a copied folder must not write into its original's `.haop`
     cluster.runtime.admit()
     render.write(cluster.project, cluster.stack())
     for feature in features(cluster.deployment):

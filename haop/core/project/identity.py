@@ -12,9 +12,10 @@ from pathlib import Path
 from haop.core.project.names import CONFIG, ENV, ID_KEY
 from haop.core.state import directory
 from haop.core.state.record import DOT_HAOP, Folders
-from haop.core.state.records.configuration import APPLIED, PROJECT_FOLDER
+from haop.core.state.records.configuration import APPLIED, APPLIED_CONFIGURATION, PROJECT_FOLDER
 from haop.core.state.records.pairing import BASE_FILES, PEER_FILES
 from haop.model.config import reading
+from haop.model.config.container import TABLE
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +85,14 @@ def read_cluster_name(folder: Path) -> str | None:
     with suppress(OSError, ValueError, LookupError, TypeError):
         return str(reading.parse(reading.read_text(folder / CONFIG))["cluster"]["name"])
     return None
+
+
+def read_protected_container(records: Path) -> dict[str, str]:
+    """Return the table `[container]` of the applied `haop.toml`; empty if there is none. It reads no password."""
+    with suppress(OSError, ValueError, TypeError):
+        if (config := APPLIED_CONFIGURATION.path(records) / CONFIG).is_file():
+            return dict(reading.parse(reading.read_text(config)).get(TABLE, {}))
+    return {}
 
 
 def project_folder_of(state_directory: Path) -> Path | None:

@@ -39,6 +39,11 @@ def find(start: Path) -> Path:
     """
     start = start.resolve()
     if found := next(filter(is_project, (start, *start.parents)), None):
+        if owner := private_folder.owner(found):  # a copied folder's link may have led here, too
+            raise Refused(
+                f"{found} is a private folder of haop",
+                hint=f"change to the project's folder: cd {shlex.quote(str(owner))}",
+            )
         return found
     named = [*named_by_compose_files(start)]
     for folder in named:
@@ -67,9 +72,8 @@ def find(start: Path) -> Path:
         "haop init shop; if the folder is lost: haop join"
     )
     if _has_compose_file(start):
-        hint = Hint(
-            f"{hint}; to adopt a service, or to repair an adopted one: haop adopt SERVICE", "adopt", includes=[hint]
-        )
+        steps = "to back a database up: haop protect SERVICE; to adopt a service, or to repair an adopted one"
+        hint = Hint(f"{hint}; {steps}: haop adopt SERVICE", "adopt", includes=[hint])
     elif application := next(filter(adopted_projects, filter(_has_compose_file, start.parents)), None):
         hint = f"change to the application's folder: cd {shlex.quote(str(application))}"
     raise Refused(f"no {CONFIG} in {start} or its parent folders", hint=hint)

@@ -2,20 +2,19 @@
 
 import os
 import re
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from haop.core.project import identity
-from haop.core.project.names import CONFIG, ENV
+from haop.core.project.names import ENV
 from haop.core.state import directory
-from haop.core.state.records.configuration import APPLIED_CONFIGURATION
 from haop.errors import HaopError
 from haop.model.config import reading
-from haop.model.config.container import TABLE
 
 _NAME_KEY = re.compile(r"""(?m)^name:\s*["']?([\w-]+)["']?\s*(#.*)?$""")
 _NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
+_DOCKER_SECONDS = 5  # every command outside a project waits for that answer, also `haop list`
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +36,7 @@ def clusters_of(folder: Path) -> list[KnownCluster]:
         root, name = identity.project_folder_of(state_directory), directory.cluster_name(state_directory)
         if not (root and name):
             continue
-        container = _protected_container(state_directory)
+        container = identity.read_protected_container(state_directory)
         if folder in {root, root.parent}:
             recorded.append(KnownCluster(name, root, is_protected=bool(container)))
         elif project := container.get("project"):
@@ -48,20 +47,16 @@ def clusters_of(folder: Path) -> list[KnownCluster]:
     return [cluster for project, cluster in protected if project in names]
 
 
-def _protected_container(state_directory: Path) -> dict[str, str]:
-    with suppress(OSError, ValueError):
-        return dict(
-            reading.parse(reading.read_text(APPLIED_CONFIGURATION.path(state_directory) / CONFIG)).get(TABLE, {})
-        )
-    return {}
-
-
 def _running_projects(folder: Path) -> set[str]:
     """Return the names of the Compose projects that have created containers from the folder."""
-    from haop.clients.docker import daemon, engine  # noqa: PLC0415 - Docker's library is slow to import
+    from haop.clients.docker import engine  # noqa: PLC0415 - Docker's library is slow to import
 
-    with suppress(HaopError), engine.translate_errors("list the containers"):  # `haop join` reports Docker's failure
-        labels = (each["Labels"] or {} for each in daemon.Docker().client.containers(all=True))
+    with (
+        suppress(HaopError),  # `haop join` reports Docker's failure
+        closing(engine.connect(seconds=_DOCKER_SECONDS)) as client,
+        engine.translate_errors("list the containers"),
+    ):
+        labels = (each["Labels"] or {} for each in client.containers(all=True))
         return {
             each["com.docker.compose.project"]
             for each in labels

@@ -30,6 +30,7 @@ _LOG = logging.getLogger(__name__)
 
 NAMES = (ENV, DOT_HAOP)
 _OWNER = "project-folder"  # in the private folder: a symbolic link to its project folder
+_COPY = f"{DOT_HAOP}.copy"  # in the private folder: a whole copy, whose source is yet to be deleted
 _PATH = re.compile(r"(/.*)?/haop[^/]*/[^/]+\.[0-9a-f]{8}", re.DOTALL)
 
 
@@ -38,8 +39,15 @@ def of(root: Path) -> Path | None:
     return _linked_folder(root / DOT_HAOP) or _linked_folder(root / ENV)
 
 
+def owner(folder: Path) -> Path | None:
+    """Return the project folder for which a private folder was last used; None for any other folder."""
+    with suppress(OSError):
+        return (folder / _OWNER).readlink() if _PATH.fullmatch(str(folder)) else None
+    return None
+
+
 def is_link(path: Path) -> bool:
-    """Return whether a path is haop's link into a private folder.
+    """Return whether a path is haop's link into a private folder, and leads no further.
 
     Raises:
         Refused: it is, but another user controls that folder.
@@ -53,7 +61,7 @@ def is_link(path: Path) -> bool:
             return True
         is_trusted = status.st_uid in {0, os.geteuid(), path.lstat().st_uid} and not status.st_mode & 0o022
         if stat.S_ISDIR(status.st_mode) and is_trusted and os.access(folder, os.X_OK, effective_ids=True):
-            return True
+            return not (folder / path.name).is_symlink()
     raise Refused(f"{path} leads into {folder}, which is not yours alone", hint=_ways_out(path.parent))
 
 
@@ -97,7 +105,10 @@ def create(parent: Path, name: str) -> Path:
 def move(root: Path, parent: Path) -> Path:
     """Move a project's `.env` and `.haop` into a new private folder in `parent`, link them, and return that folder."""
     with locked_folder(root), defer_signals():
-        return _move(root, parent)
+        folder = _move(root, parent)
+    for former in sorted(each for each in parent.iterdir() if each != folder and owner(each) == root):
+        _LOG.warning("a former private folder of %s stays, with any recovery files: %s", root.name, former)
+    return folder
 
 
 def settle(root: Path) -> None:
@@ -127,11 +138,21 @@ def unlink(root: Path) -> None:
             (root / name).unlink()
 
 
-def delete(root: Path) -> None:
-    """Remove a project folder's links, and its private folder unless that belongs to another project folder."""
+def delete(root: Path) -> list[Path]:
+    """Remove a project folder's links, and its private folder unless that belongs to another project folder.
+
+    Returns the other files of the private folder, which stay: a former `.env` may have the only password of a store.
+    """
+    kept = []
     if (folder := of(root)) and _may_keep(folder, root):
-        shutil.rmtree(folder)
+        with suppress(FileNotFoundError):
+            shutil.rmtree(folder / DOT_HAOP)
+        for name in (ENV, _OWNER):
+            (folder / name).unlink(missing_ok=True)
+        if not (kept := sorted(folder.iterdir())):
+            folder.rmdir()
     unlink(root)
+    return kept
 
 
 def move_file(path: Path, folder: Path) -> None:
@@ -168,24 +189,18 @@ def _last_resort() -> Path:
     return Path(f"/var/lib/haop-{os.geteuid()}")
 
 
-def _owner(folder: Path) -> Path | None:
-    with suppress(OSError):
-        return (folder / _OWNER).readlink()
-    return None
-
-
 def _may_keep(folder: Path, root: Path) -> bool:
     """Return whether a private folder is that of `root`, or of a project folder that was renamed or deleted."""
     if not folder.is_dir() or folder.stat().st_uid != os.geteuid():
         return False
-    owner = _owner(folder)
-    return owner is None or of(owner) != folder or owner.samefile(root)
+    last = owner(folder)
+    return last is None or of(last) != folder or last.samefile(root)
 
 
 def _is_settled(root: Path) -> bool:
     folder = _linked_folder(root / DOT_HAOP)
     has_env_link = _linked_folder(root / ENV) == folder or not os.path.lexists(root / ENV)
-    return bool(folder and has_env_link and _owner(folder) == root and (folder / DOT_HAOP).is_dir())
+    return bool(folder and has_env_link and owner(folder) == root and (folder / DOT_HAOP).is_dir())
 
 
 def _move(root: Path, parent: Path) -> Path:
@@ -209,14 +224,19 @@ def _fill(folder: Path, root: Path) -> None:
     elif _linked_folder(env) != folder:
         if (folder / ENV).exists() and (folder / ENV).read_bytes() != env.read_bytes():
             _set_aside(folder / ENV)
+            _LOG.warning("%s was a file, and is a link again; if an image has that file, build it again", env)
         move_file(env, folder)
-    if dot_haop.is_dir() and _linked_folder(dot_haop) != folder:
+    if dot_haop.is_dir() and _linked_folder(dot_haop) != folder and not (folder / _COPY).exists():
         if (folder / DOT_HAOP).exists():
             _set_aside(folder / DOT_HAOP)
-        if dot_haop.is_symlink():
-            _copy_folder(dot_haop, folder / DOT_HAOP)
-        else:
-            _move_folder(dot_haop, folder / DOT_HAOP)
+        if dot_haop.is_symlink() or not _rename(dot_haop, folder / DOT_HAOP):
+            shutil.rmtree(partial := folder / f"{_COPY}.part", ignore_errors=True)
+            _copy_folder(dot_haop, partial)
+            _rename(partial, folder / _COPY)
+    if (folder / _COPY).exists():  # also of an interrupted call, which has deleted a part of the source
+        if dot_haop.is_dir() and not dot_haop.is_symlink():
+            shutil.rmtree(dot_haop)
+        _rename(folder / _COPY, folder / DOT_HAOP)
     state_file.make_folder(folder / DOT_HAOP)
     _link(dot_haop, folder / DOT_HAOP)
 
@@ -225,16 +245,16 @@ def _set_aside(path: Path) -> None:
     path.rename(path.with_name(f"{path.name}.{SYSTEM_CLOCK.now():%Y%m%dT%H%M%S.%f}"))
 
 
-def _move_folder(source: Path, target: Path) -> None:
-    """Rename a folder if that is possible: its locks and the mounts of running containers then stay valid."""
+def _rename(source: Path, target: Path) -> bool:
+    """Rename a folder, and return whether that was possible. Its locks and the mounts of containers stay valid."""
     try:
         source.rename(target)
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
-        _copy_folder(source, target)
-        shutil.rmtree(source)
+        return False
     sync_folder(target.parent)
+    return True
 
 
 def _copy_folder(source: Path, target: Path) -> None:

@@ -12,8 +12,8 @@ from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 
-from haop.core.project import Project, audit, identity, peek
-from haop.core.state.record import Damaged
+from haop.core.project import Project, audit, identity, peek, private_folder
+from haop.core.state.record import DOT_HAOP, Damaged
 from haop.core.state.records.configuration import PROJECT_FOLDER, ProjectFolder
 from haop.core.state.records.runtimes import NODE_FOLDERS, PROCESS_FOLDER
 from haop.errors import BadConfiguration
@@ -32,6 +32,7 @@ def find(project: Project, origins: Iterable[Path] = ()) -> Path | None:
         Damaged: the record cannot be read.
     """
     record = next(filter(None, map(PROJECT_FOLDER.read, _record_folders(project))), None)
+    origins = (each for each in origins if not _was_replaced(each, project))
     for folder in chain(_candidate_paths(record, project.root) if record else (), origins):
         if _is_same_folder(folder, project.root):
             return project.root
@@ -49,6 +50,7 @@ def claim(project: Project) -> None:
 
 def take_over(project: Project) -> None:
     """Make `project.root` the cluster's project folder in place of any other, and write an audit event."""
+    private_folder.settle(project.root)  # the record in the former folder's `.haop` stays
     write(project, project.root)
     audit.record(project, "join", f"the cluster's main folder is {project.root}")
 
@@ -92,6 +94,17 @@ def _candidate_paths(record: ProjectFolder, root: Path) -> Iterator[Path]:
         if missing := [each for each in (path, *path.parents) if not each.exists()]:
             moved += (each / path.relative_to(missing[-1]) for each in missing[-1].parent.iterdir())
     yield from (each.resolve() for each in moved if record.stamp and identity.folder_inode(each) == record.stamp)
+
+
+def _was_replaced(origin: Path, project: Project) -> bool:
+    """Return whether the recorded folder has taken over from `origin`, and the project's folder stems from it.
+
+    Only the state directory can say so: the record in a copy may be older than that in `origin`.
+    """
+    match [*map(PROJECT_FOLDER.read_if_intact, (*_record_folders(project), origin / DOT_HAOP))]:
+        case [ProjectFolder(recorded), ProjectFolder(own), ProjectFolder(theirs)]:
+            return recorded == own != theirs
+    return False
 
 
 def _is_same_folder(folder: Path, root: Path) -> bool:

@@ -12,15 +12,13 @@ from pathlib import Path
 from haop.clients.docker.containers import IDENTITY
 from haop.clients.docker.engine import connect, translate_errors
 from haop.clients.docker.listing import Entry
-from haop.core.project import CONFIG, identity, known_folders, location
+from haop.core.project import identity, known_folders, location
 from haop.core.runtimes.compose.bundle import PROJECT_VOLUME
 from haop.core.runtimes.local import processes
 from haop.core.state import directory
 from haop.core.state.record import DOT_HAOP
-from haop.core.state.records.configuration import ADOPTION, APPLIED_CONFIGURATION
+from haop.core.state.records.configuration import ADOPTION
 from haop.errors import HaopError
-from haop.model.config import reading
-from haop.model.config.container import TABLE
 
 _DOCKER_SECONDS = 5
 _PROJECT, _SERVICE = "com.docker.compose.project", "com.docker.compose.service"
@@ -128,21 +126,14 @@ def _is_of_haop(container: Entry) -> bool:
 def _without_those_of(records: Iterable[Path], containers: list[Entry]) -> list[Entry]:
     """Return the containers that none of these projects protects, or has left stopped at an adoption."""
     for folder in records:
-        protected, adopted = _protected_container(folder), (ADOPTION.read_if_intact(folder) or {}).get("id")
+        protected = identity.read_protected_container(folder)  # loading would bring the passwords into every fork
+        adopted = (ADOPTION.read_if_intact(folder) or {}).get("id")
         containers = [
             each
             for each in containers
             if not (_is_selected(each, protected) or (each["Id"] == adopted and each["State"] != "running"))
         ]
     return containers
-
-
-def _protected_container(records: Path) -> Mapping[str, str]:
-    """Return the table `[container]` of a project. Loading the project would bring its passwords into every fork."""
-    with suppress(OSError, ValueError, TypeError):
-        if (config := APPLIED_CONFIGURATION.path(records) / CONFIG).is_file():
-            return dict(reading.parse(reading.read_text(config)).get(TABLE, {}))
-    return {}
 
 
 def _is_selected(container: Entry, table: Mapping[str, str]) -> bool:

@@ -217,7 +217,7 @@ def _taken_error(root: Path) -> Refused:
         return Refused(f"{root} has an earlier restore, which is a rehearsal", hint=hint)
     hint = Hint(
         "if its database runs: haop status; to restore with its own files: haop restore cluster --latest; "
-        "to restore with the store's files, move that folder away",
+        f"to restore with the store's files, move that folder out of {root.parent}, where a build could copy it",
         "restore",
     )
     return Refused(f"{root} is a project already", hint=hint)

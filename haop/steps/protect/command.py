@@ -203,7 +203,7 @@ def undo(cluster: Cluster, progress: Progress, *, keeps_roles: bool = False) -> 
         return [*left, f"{CONFIG} and {ENV} in {root}, with any OFFSITE_PASSWORD"]
     if keys := chosen_passwords(cluster.secrets.values):
         return [*left, f"{CONFIG} and {ENV} in {root}: haop adopt has set {' and '.join(keys)} in the database"]
-    private_folder.delete(root)
+    left += [f"{path}, which may have former passwords" for path in private_folder.delete(root)]
     for name in (CONFIG, ENV, f"{ENV}.example", gitignore.NAME):
         (root / name).unlink(missing_ok=True)
     with suppress(OSError):  # it has files of the user
