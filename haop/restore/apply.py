@@ -7,7 +7,7 @@ from haop.clients.postgres.connection import Notice, connected
 from haop.core.cluster import Cluster
 from haop.errors import HaopError, NoPrimary
 from haop.model import settings
-from haop.restore.tables.command import Rights
+from haop.restore.sql_file import Rights
 
 _SECONDS = 24 * 3600.0  # to write millions of rows, or to check their foreign keys
 # The server parses the whole transaction before it runs the SET statements at its beginning.

@@ -58,7 +58,7 @@ def changes(
     from haop.backup.changes.bursts import WholeBursts
     from haop.backup.changes.listing import find
     from haop.cli.output import changes as results
-    from haop.restore.tables.command import folder_option
+    from haop.restore.sql_file import folder_option
 
     query = _parse_query(since, until, database, table or ())
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)

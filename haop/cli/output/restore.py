@@ -10,7 +10,7 @@ from haop.cli.output import Part, styled
 from haop.cli.output.changes import table_options
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
-from haop.restore.tables.command import folder_option, psql_command
+from haop.restore.sql_file import folder_option, psql_command
 from haop.restore.tables.manifest import Item
 from haop.restore.tables.originals import Original
 from haop.restore.tables.restore import RestoredTables

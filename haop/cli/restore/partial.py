@@ -15,7 +15,7 @@ from haop.model.text import one_line
 from haop.restore.outcome import Kind, Verdict
 from haop.restore.preflight import Preflight
 from haop.restore.request import FileRequest, TableRequest, UndoRequest
-from haop.restore.tables.command import psql_command
+from haop.restore.sql_file import psql_command
 from haop.system.dialogue import on_interrupt
 
 

@@ -1,4 +1,4 @@
-"""The command line that runs the SQL file which moves restored tables back to their original schemas."""
+"""The command line that runs the SQL file of an undo, or of the move back of restored tables."""
 
 import re
 import shlex
