@@ -11,7 +11,7 @@ REMOTE = """CREATE FOREIGN DATA WRAPPER remote; CREATE SERVER billing FOREIGN DA
     CREATE USER MAPPING FOR shop SERVER billing"""
 SEQUENCES = """CREATE SEQUENCE public.numbers; CREATE SEQUENCE public.unused; CREATE SEQUENCE public.short AS smallint;
     CREATE SEQUENCE public.imported RESTART 5000000; CREATE SEQUENCE public.wheel MAXVALUE 9 CYCLE"""
-# An index of another C library, in a database that allows no new tables.
+# An index of a C library with versions on one without, in a database that allows no new tables.
 UNFIT_INDEX = """CREATE COLLATION public.sorted (locale = 'C');
     CREATE TABLE public.words (word text COLLATE public.sorted UNIQUE);
     UPDATE pg_collation SET collcollate = 'C.utf8', collctype = 'C.utf8', collversion = '1.0' WHERE collname = 'sorted';

@@ -31,6 +31,9 @@ SELECT name, max(reason) AS reason FROM (
     UNION ALL SELECT json_array_elements_text(:'of_architecture'), 'architecture'
 ) AS found (name, reason) GROUP BY name;
 
+-- A collation with a recorded version cannot be used at all on a library without versions, such as musl.
+UPDATE pg_collation SET collversion = NULL FROM pg_temp.changed WHERE id <> 100 AND oid = id AND actual IS NULL;
+
 DO $$
 DECLARE
     each record;
@@ -59,7 +62,7 @@ SELECT 'collation', ARRAY[format('%s %s, now %s', locale, coalesce(recorded, 'no
 UNION ALL SELECT DISTINCT 'partitioned', ARRAY[unnest(partitioned)] FROM pg_temp.changed;
 
 -- With a broken index the former versions stay, by which haop status knows of it.
-DELETE FROM pg_temp.changed WHERE indexes && ARRAY(SELECT words[2] FROM pg_temp.lines WHERE kind = 'broken');
+UPDATE pg_temp.changed SET actual = recorded WHERE indexes && ARRAY(SELECT words[2] FROM pg_temp.lines WHERE kind = 'broken');
 -- REFRESH COLLATION VERSION does the same, but refuses a change from or to a library without versions, such as musl.
 UPDATE pg_database SET datcollversion = actual FROM pg_temp.changed WHERE id = 100 AND datname = current_database();
 UPDATE pg_collation SET collversion = actual FROM pg_temp.changed WHERE id <> 100 AND oid = id;
