@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from haop.application.declared import ComposeLocation
 from haop.application.mount_limits import is_below, is_in
+from haop.application.mount_names import COMPOSE_FOLDER
 from haop.application.omissions import Omission
 from haop.backup import commands
 from haop.backup.choice import Target
@@ -32,7 +33,7 @@ from haop.errors import HaopError, Refused
 from haop.guard import config as guard
 from haop.model.hint import Hint
 from haop.restore.checks import snapshot
-from haop.restore.outcome import Check, Remark, Verdict
+from haop.restore.outcome import Check, Remark, RestoreOutcome, Verdict
 from haop.restore.preflight import Preflight
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
@@ -49,6 +50,7 @@ class PathRestore:
     chosen: Choice
     manifest: Manifest
     place: Place
+    present: str = ""  # the folder or volume beside which a whole mount is restored
 
     def __str__(self) -> str:
         return f"{self.text} from the snapshot of {choice.moment(self.chosen.snapshot.began)}"
@@ -81,8 +83,8 @@ class PathRestore:
             )
         checks.run(Check.SNAPSHOT, lambda: snapshot.of_path(self.chosen, self.manifest, self.problems, self.text))
 
-    def run(self, checks: Preflight, progress: Progress) -> list[str]:
-        """Restore the path, and return where it is, and how many files. Refuses a path that the snapshot lacks."""
+    def run(self, checks: Preflight, progress: Progress) -> RestoreOutcome:
+        """Restore the path. Refuses a path that the snapshot lacks."""
         place = self.place
         done = restore.run(self.container, self.chosen, self.manifest, [place], progress)
         if not done.found:
@@ -97,7 +99,24 @@ class PathRestore:
         if place.is_volume:
             where = f"{inner} in the volume {place.location}" if inner else f"the volume {place.location}"
         checks.run(Check.SNAPSHOT, lambda: self._remarks(done))
-        return [f"{self} as {where}", *([f"{done.files:,} file{'s' * (done.files != 1)}"] if done.is_folder else [])]
+        restored = [
+            f"{self} as {where}",
+            *([f"{done.files:,} file{'s' * (done.files != 1)}"] if done.is_folder else []),
+        ]
+        is_to_move = (self.present or done.has_other_name) and not checks.is_amiss
+        return checks.outcome(restored, self._use_of_copy() if is_to_move else None)
+
+    def _use_of_copy(self) -> str:
+        if self.place.mount.name == COMPOSE_FOLDER and not self.place.only:
+            return (
+                f"to deploy that version, copy its Compose files and code into {self.text}, and there: docker compose "
+                "up --detach --build; in the copy's own folder, Compose would start a second stack without your data"
+            )
+        if self.present and self.place.is_volume:
+            mounts = f"-v {self.place.location}:/from:ro -v {self.present}:/to"
+            command = f"docker run --rm -u 0 {mounts} --entrypoint cp {guard.image()['image']} -a /from/. /to"
+            return f"to use the copy, stop the application, and write it over the volume's files: {command}"
+        return f"{self.text} was left as it is; to use the copy, stop the application, and move the copy into its place"
 
     def _remarks(self, done: RestoredFiles) -> Iterator[Remark]:
         # A single file that has come back is whole, whatever became of its neighbours.
@@ -137,9 +156,9 @@ def plan(cluster: Cluster, text: str, base: Path, target: Target, progress: Prog
         other_name = name_beside(Path(place.location, only).name, stamp)
         if only:
             place = replace(place, only=only, other_name=other_name)
-        elif _exists(place):
+        if present := place.location if not only and _exists(place) else "":
             place = replace(place, location=str(Path(place.location).with_name(other_name)), labels={})
-        yield PathRestore(text, container, chosen, manifest, place)
+        yield PathRestore(text, container, chosen, manifest, place, present)
 
 
 def name_beside(name: str, stamp: str) -> str:

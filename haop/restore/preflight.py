@@ -88,7 +88,8 @@ class Preflight:
             self.run(Check.PUBLICATIONS, lambda: publications.of_lost_slots(cluster))
         if self.kind in {Kind.CLUSTER, Kind.FROM_BACKUP}:
             self.run(Check.DEPLOYMENT, lambda: deployment.of_cluster(cluster, recovery, self._operator))
-            self.run(Check.SNAPSHOT, lambda: snapshot.of_uploads(cluster, recovery, self.kind))
+            uploads = snapshot.of_uploads(cluster, recovery, self.kind, is_former_spelling=self._is_former_spelling)
+            self.run(Check.SNAPSHOT, lambda: uploads)
 
     def check_recovered(self, recovery: Recovery) -> None:
         """Check the data that `Recovery.stage` has recovered and repaired, before they are installed.

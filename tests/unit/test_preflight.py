@@ -2,21 +2,25 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
-from unittest.mock import Mock
+from datetime import UTC, datetime
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from haop.backup.files import choice
+from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
 from haop.backup.files.protocol import Snapshot
 from haop.backup.files.records import Status
+from haop.backup.files.restore import Place
 from haop.backup.index_repair import IndexRepair
 from haop.clients.docker.other_project import Container
 from haop.core.cluster import hazards
 from haop.errors import HaopError, Refused
 from haop.model.application_report import Image
 from haop.restore import application, install
-from haop.restore.checks import deployment, indexes, snapshot
+from haop.restore.checks import deployment, indexes, room, snapshot
+from haop.restore.file import PathRestore
 from haop.restore.outcome import Check, Kind, Remark, Verdict
 from haop.restore.preflight import REQUIRED, Preflight
 from haop.system.progress import NO_PROGRESS
@@ -61,6 +65,18 @@ def test_check_that_did_not_run_is_unknown_and_changes_only_the_code_of_a_new_co
         outcome = checks.outcome([])
         assert [(each.check, each.verdict) for each in outcome.remarks] == [(check, Verdict.UNKNOWN)]
         assert (outcome.exit_code, outcome.document()["complete"]) == (code, False)
+
+
+def test_full_disk_refuses_and_one_that_reports_no_size_is_unknown():
+    def verdicts(size_bytes):
+        checks, cluster = Preflight(Kind.TABLE, Person()), Mock()
+        cluster.runtime.disk.return_value = Mock(free_bytes=0, size_bytes=size_bytes)
+        checks.run(Check.ROOM, lambda: room.for_rows(cluster, 2**30))
+        return [each.verdict for each in checks.remarks]
+
+    assert verdicts(0) == [Verdict.UNKNOWN]
+    with pytest.raises(Refused, match="disk would fill"):
+        verdicts(2**40)
 
 
 def test_resumed_restore_starts_no_application_on_an_index_that_is_still_broken():
@@ -130,6 +146,18 @@ def test_problem_of_a_snapshot_counts_unless_it_is_elsewhere(problem, mount, onl
     assert snapshot.problems_of(replace(MANIFEST, problems=(problem,)), mount, only) == [problem] * counts
 
 
+@pytest.mark.parametrize(
+    ("files", "is_doubtful"), [((52, 15), True), ((52, 15, 16), True), ((52, 30), False), ((9, 2), False)]
+)
+def test_lost_machine_names_an_earlier_snapshot_with_more_than_twice_the_files(files, is_doubtful):
+    snapshots = [Snapshot(id=str(at), began=at, ended=at + 0.5, cluster_id="", files=n) for at, n in enumerate(files)]
+    found = [
+        (each.verdict, each.hint.rpartition(": ")[2])
+        for each in snapshot.of_whole(choice.at_time(snapshots, 9), MANIFEST)
+    ]
+    assert found == [(Verdict.UNKNOWN, snapshot.file_command("PATH", 0.5))] * is_doubtful
+
+
 def test_last_full_snapshot_is_the_recorded_one_or_else_the_one_before_the_largest_loss():
     files = (50, 60, 0, 3, 2)
     snapshots = [Snapshot(id=str(at), began=at, ended=at + 0.5, cluster_id="", files=n) for at, n in enumerate(files)]
@@ -170,6 +198,57 @@ def test_deployment_is_found_while_the_application_has_no_containers(monkeypatch
 
     assert [each.verdict for each in found] == expected
     assert all("app: shop@sha256:1" in each.message and "restore file /srv/shop" in each.hint for each in found)
+
+
+def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=False):
+    manifest, task = replace(MANIFEST, mounts=(replace(MEDIA, is_data=True), FOLDER)), Mock()
+    task.status.read.return_value = Status(contents=(Contents(name="media", files=60, at=1000, is_data=True),))
+    task.selection.manifest = task.latest.return_value.manifest = manifest
+    monkeypatch.setattr(snapshot, "archive_with_files", bool)
+    monkeypatch.setattr(snapshot.Task, "of", lambda _: task)
+    monkeypatch.setattr(snapshot, "Docker", Mock())
+    monkeypatch.setattr(snapshot.volumes, "created_at", lambda _, name: {"shop_media": created}[name])
+    cluster, recovery = MagicMock(), Mock(choice=Mock(open_ended=False, commit=datetime.fromtimestamp(900, UTC)))
+    cluster.runtime.state.return_value.other_data = None
+    return [*snapshot.of_uploads(cluster, recovery, kind, is_former_spelling=is_former_spelling)]
+
+
+@pytest.mark.parametrize(
+    ("created", "is_former_spelling", "verdict"),
+    [
+        (None, False, Verdict.MISSING),
+        (2000, False, Verdict.UNKNOWN),
+        (10, False, Verdict.NOTE),
+        (None, True, Verdict.NOTE),
+    ],
+)
+def test_uploads_that_went_with_the_databases_volume_are_no_success(monkeypatch, created, is_former_spelling, verdict):
+    (found,) = remarks_on_uploads(monkeypatch, Kind.FROM_BACKUP, created=created, is_former_spelling=is_former_spelling)
+    assert (found.verdict, "haop restore file media --to-time" in found.hint) == (verdict, True)
+
+
+def test_restore_of_earlier_rows_offers_the_files_of_then(monkeypatch):
+    (found,) = remarks_on_uploads(monkeypatch, Kind.CLUSTER)
+    assert (found.verdict, found.hint.endswith(snapshot.file_command("media", 900))) == (Verdict.NOTE, True)
+
+
+@pytest.mark.parametrize(
+    ("mount", "is_beside", "step"),
+    [
+        (FOLDER, True, "second stack"),
+        (UPLOADS, True, "move the copy"),
+        (MEDIA, True, "-v shop_media.restored:/from:ro -v shop_media:/to"),
+        (MEDIA, False, "None"),
+    ],
+)
+def test_copy_beside_a_mount_ends_with_the_step_that_uses_it(monkeypatch, mount, is_beside, step):
+    done = Mock(kept=(), has_other_name=False, files=3)
+    monkeypatch.setattr("haop.backup.files.restore.run", lambda *_: done)
+    chosen = choice.Choice(Snapshot(id="1", began=1, ended=2, cluster_id="", files=3))
+    planned = PathRestore(
+        mount.name, Mock(), chosen, MANIFEST, Place(mount, f"{mount.location}.restored", {}), mount.location * is_beside
+    )
+    assert step in str(planned.run(Preflight(Kind.FILE, Person()), NO_PROGRESS).next)
 
 
 def test_application_that_cannot_be_listed_is_unknown(monkeypatch):

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from itertools import dropwhile
 
-from haop.backup.identifiers import quoted
+from haop.backup.identifiers import parse_table_name, quoted
 from haop.backup.recovery import Recovery
 from haop.cli.output import Part, styled
 from haop.cli.output.changes import table_options
@@ -12,6 +12,7 @@ from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
 from haop.restore.sql_file import folder_option, psql_command
 from haop.restore.tables.manifest import Item
+from haop.restore.tables.move_back_file import identifier
 from haop.restore.tables.originals import Original
 from haop.restore.tables.restore import RestoredTables
 from haop.restore.tables.selection import TableSelection
@@ -100,7 +101,9 @@ def not_moving(restored: RestoredTables) -> Iterator[str]:
 
 def _next(project: Project, selection: TableSelection, restored: RestoredTables) -> list[str]:
     if not (plan := restored.move_back):
-        names = [each.renamed_to or each.former_name for each in restored.moves.staying if each.kind == "TABLE"]
+        if renames := [statement for each in restored.moves.staying for statement in _renaming_back(each)]:
+            return ["Next, if the new name was the mistake, run in haop psql:", f"  {' '.join(renames)}"]
+        names = [each.former_name for each in restored.moves.staying if each.kind == "TABLE"]
         return [f"Next, copy the rows that you need into {_abbreviate(names)}."] if names else []
     subjects, is_one = _former_names(plan.moves.subjects, limit=3), len(plan.moves.subjects) == 1
     command = f"  {psql_command(project, selection.database, plan, restored.file)}"
@@ -114,7 +117,19 @@ def _next(project: Project, selection: TableSelection, restored: RestoredTables)
             f"Only to give up the later rows and replace {subjects}, run DROP TABLE ... CASCADE, and then:",
             command,
         ]
-    return [*_why_replace(originals), f"Next, to replace {subjects}, run DROP TABLE ... CASCADE, and then:", command]
+    step = f"Next, to replace {subjects}, run DROP TABLE ... CASCADE, which loses all later rows, and then:"
+    return [*_why_replace(originals), step, command]
+
+
+def _renaming_back(table: Item) -> Iterator[str]:
+    """Yield the statements that give a renamed or moved table its former name."""
+    if not table.renamed_to:
+        return
+    schema, name = parse_table_name(table.renamed_to)
+    if name != table.name:
+        yield f"ALTER TABLE {table.renamed_to} RENAME TO {identifier(table.name)};"
+    if schema != table.home:
+        yield f"ALTER TABLE {identifier(schema)}.{identifier(table.name)} SET SCHEMA {identifier(table.home)};"
 
 
 def _beside_originals(originals: Sequence[Original], subjects: str, *, is_one: bool, listing: str) -> list[str]:
@@ -145,7 +160,7 @@ def _why_replace(originals: Sequence[Original]) -> Iterator[str]:
         yield f"Created again since the target, so an undo is not possible: {_former_names(new)}."
     elif keyless := _keyless(originals):
         yield f"Without a primary key, so an undo is not possible: {keyless}."
-    yield "A replaced table loses its later rows. If its ids were used again, restore the referring tables with it."
+    yield "If the ids of a replaced table were used again, restore the referring tables with it."
 
 
 def _listing_command(project: Project, selection: TableSelection) -> str:

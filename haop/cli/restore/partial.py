@@ -127,9 +127,11 @@ def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) 
         if request.dry_run:
             for remark in planned.chosen.uncertainties():
                 checks.note(remark)
+            if planned.place.only:
+                checks.note("only the restore itself finds out whether the snapshot has that path")
             show(screen.plan(checks, [one_line(f"restore {planned}")]), as_json)
             return
-        outcome = checks.outcome(planned.run(checks, terminal))
+        outcome = planned.run(checks, terminal)
     result = screen.result(outcome)
     if request.is_former_spelling:  # scripts read the one line of its standard output
         result = result._replace(

@@ -5,6 +5,7 @@ Adopted volumes are identified by their name or path in `haop.toml`: labels cann
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from datetime import datetime
 from http import HTTPStatus
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -101,6 +102,13 @@ def _runs_postgres(client: docker.APIClient, container: str) -> bool:
                 raise
             return False
     return any(process[-1] == "postgres" for process in table["Processes"] or [])
+
+
+def created_at(client: docker.APIClient, volume: str) -> float | None:
+    """Return the Unix time at which a volume was created; None if it does not exist."""
+    with translate_errors(f"inspect the volume {volume}"), suppress(NotFound):
+        return datetime.fromisoformat(client.inspect_volume(volume)["CreatedAt"]).timestamp()
+    return None
 
 
 def exists(client: docker.APIClient, volume: str) -> bool:

@@ -41,6 +41,8 @@ def on_node(cluster: Cluster, node: str, needed: int, hint: str) -> list[Remark]
     disk = cluster.runtime.disk(node)
     if isinstance(disk, Gap):
         raise HaopError(disk.why)
+    if not disk.size_bytes:  # as on some network file systems
+        raise HaopError(f"the disk of {node} reports no size")
     if lack := shortage(needed, disk.free_bytes, disk.size_bytes):
         raise Danger(f"the database's disk would fill: the restore {lack}", hint=hint)
     return []

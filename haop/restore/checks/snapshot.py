@@ -2,20 +2,26 @@
 
 import math
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import closing
 from datetime import UTC, datetime
 
 from haop.backup.config import archive_with_files
 from haop.backup.files import emptied
-from haop.backup.files.choice import DAMAGED, Choice
+from haop.backup.files.choice import DAMAGED, Choice, moment
+from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import Manifest, Mount
 from haop.backup.files.protocol import REPAIRED
 from haop.backup.files.task import Task
 from haop.backup.recovery import Recovery
+from haop.clients.docker import volumes
+from haop.clients.docker.daemon import Docker
 from haop.core.cluster import Cluster
 from haop.model.hint import Hint
 from haop.model.service import State
 from haop.restore.outcome import Kind, Remark, Verdict
+
+_FEW_FILES = 10
 
 
 def file_command(path: str, at: float) -> str:
@@ -66,10 +72,19 @@ def of_whole(chosen: Choice, manifest: Manifest) -> Iterator[Remark]:
     for problem in manifest.problems:
         name = next((each.name for each in manifest.mounts if problem.startswith(f"{each.name} ")), "PATH")
         yield from of_path(chosen, manifest, [problem], name)
+    # An application that has lost its volume may write so many files at its start that the mount is not "emptied".
+    files, fuller = chosen.snapshot.files, chosen.fuller
+    if fuller and not manifest.problems and fuller.files - files > max(files, _FEW_FILES):
+        message = f"this snapshot has {files:,} files, and that of {moment(fuller.began)} had {fuller.files:,}"
+        hint = "unless they were deleted on purpose, get each folder or volume: " + file_command("PATH", fuller.ended)
+        yield Remark(Verdict.UNKNOWN, message, hint)
 
 
-def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Remark]:
-    """Offer the application's files, if they were emptied, or may have gone together with the database's data."""
+def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind, *, is_former_spelling: bool) -> Iterator[Remark]:
+    """Offer the application's files, if they were emptied, or may have gone together with the database's data.
+
+    A script with a former spelling restores lost volumes next, so they do not change its exit code.
+    """
     if not archive_with_files(cluster.project.spec.sidecars):
         return
     status = task.status.read() if (task := Task.of(cluster)) else None
@@ -77,13 +92,52 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind) -> Iterator[Rem
     for each in lacking:
         hint = "get the files: " + file_command(each.name, each.at) if each.at else "haop status"
         yield Remark(Verdict.MISSING, f"{each.loss}, and this restore brings back only the database", hint)
-    if lacking or not (kind is Kind.FROM_BACKUP or _has_lost_data(cluster)):
+    if lacking:
         return
-    at = (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
+    if not (kind is Kind.FROM_BACKUP or _has_lost_data(cluster)):
+        yield from of_earlier_rows(cluster, recovery)
+        return
+    if (
+        task
+        and status
+        and not is_former_spelling
+        and (lost := [*_lost_volumes(task.latest(status).manifest, status.contents)])
+    ):
+        yield from lost
+        return
+    at = _last_commit(recovery)
     mounts = [(each.name, each.at) for each in status.contents if each.is_data and each.at] if status else []
     first, *others = (file_command(name, time) for name, time in mounts or [("PATH", at)])
     hint = "if they are lost too: " + first + "".join(f"; {each}" for each in others)
     yield Remark(Verdict.NOTE, "only the database is restored, and not the application's files", hint)
+
+
+def of_earlier_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
+    """Say that rows which return may refer to uploads that were deleted since."""
+    if recovery.choice.open_ended or not (task := Task.of(cluster)):
+        return
+    if names := [each.name for each in task.selection.manifest.mounts if each.is_data]:
+        commands = "; ".join(file_command(name, _last_commit(recovery)) for name in names)
+        message = "the application's files stay as they are, so rows that return may refer to files that are gone"
+        yield Remark(Verdict.NOTE, message, "to get the files of then beside them: " + commands)
+
+
+def _lost_volumes(manifest: Manifest, contents: Iterable[Contents]) -> Iterator[Remark]:
+    """Report the volumes of uploads that are not those which the last snapshot has read."""
+    places = {each.name: each.location for each in manifest.mounts if not each.location.startswith("/")}
+    for each in (each for each in contents if each.is_data and each.files and each.at and each.name in places):
+        with closing(Docker().client) as client:
+            created = volumes.created_at(client, places[each.name])
+        subject = f"the volume {each.name}, which had {each.amount},"
+        hint = "before you start the application, get the files: " + file_command(each.name, each.at)
+        if created is None:
+            yield Remark(Verdict.MISSING, f"{subject} is gone, and this restore brings back only the database", hint)
+        elif created > each.at:
+            yield Remark(Verdict.UNKNOWN, f"{subject} was created again, and may lack them", hint)
+
+
+def _last_commit(recovery: Recovery) -> float:
+    return (recovery.choice.commit or recovery.choice.backup.ended).timestamp()
 
 
 def _has_lost_data(cluster: Cluster) -> bool:

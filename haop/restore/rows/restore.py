@@ -20,7 +20,7 @@ from haop.errors import Refused
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.model.service import Endpoint
-from haop.restore.checks import deployment, publications, room
+from haop.restore.checks import deployment, publications, room, snapshot
 from haop.restore.outcome import Check
 from haop.restore.preflight import Preflight
 from haop.restore.rows import conflicts, file, reuse, scope
@@ -93,6 +93,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
         with progress.step("choose the backup"):
             before, after = recoveries.result()
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
+    checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, before))
     return Plan(scope=chosen, endpoint=endpoint, description=description, before=before, after=after)
 
 
@@ -144,7 +145,10 @@ def _require_comparable(chosen: Scope, tables: Sequence[Table]) -> None:
                 hint += "; to undo only the other tables: " + chosen.undo_of(rest)
             raise Refused(problem.format(", ".join(names)), hint=hint)
 
-    refuse(chosen.tables.keys() - {each.root for each in tables}, "{} was dropped since, or is unlogged")
+    refuse(
+        chosen.tables.keys() - {each.root for each in tables},
+        "{} was dropped since, even if it is back, or is unlogged",
+    )
     children = [each for each in tables if each.oid != each.root]
     hypertables = {each.root for each in children if timescale.is_chunk((each.schema, each.name))}
     refuse(hypertables, "{} is a hypertable, which an undo cannot change")

@@ -79,13 +79,22 @@ def test_table_that_exists_or_was_only_renamed_is_never_replaced(shop):
     shop.write(ORDERS)
     commit = shop.commit("DELETE FROM orders WHERE id > 1")
     left = shop.rows("orders")
-    (copy,) = re.findall(
-        r"restored_\S+", outcome(shop, "restore", "table", "orders", "--before", commit)["restored"][0]
-    )
+    found = outcome(shop, "restore", "table", "orders", "--before", commit)
+    (copy,) = re.findall(r"restored_\S+", found["restored"][0])
+    assert messages(found, "notes") == ["public.orders exists, and was left as it is"]
     assert (shop.rows("orders"), shop.sql(f"SELECT count(*) FROM {copy}")) == (left, [(5,)])
 
     shop.write("ALTER TABLE orders RENAME TO purchases")
-    for spelling in (("table", "orders", "--yes"), ("--table", "orders")):
-        screen = shop.haop("restore", *spelling, "--before", commit)
+    for spelling, code in ((("table", "orders", "--yes"), 3), (("--table", "orders"), 0)):
+        screen = shop.haop("restore", *spelling, "--before", commit, code=code)
         assert ("was only renamed, to public.purchases" in screen, "bring back" in screen) == (True, False)
         assert (shop.sql("SELECT to_regclass('public.orders')"), shop.rows("purchases")) == ([(None,)], left)
+    shop.write(screen.splitlines()[-1])
+    assert shop.rows("orders") == left
+
+
+def test_copy_of_a_schema_without_its_unlogged_rows_is_no_success(shop):
+    shop.write(f"{ORDERS}; CREATE UNLOGGED TABLE baskets AS SELECT 1 AS id")
+    commit = shop.commit("DELETE FROM orders")
+    found = outcome(shop, "restore", "table", "--schema", "public", "--before", commit, code=3)
+    assert messages(found, "missing") == ["not restored: rows of unlogged tables: public.baskets"]
