@@ -85,6 +85,7 @@ def dump_all_and_reload(twin: Twin) -> str:
     errors = [line for line in said.splitlines() if "ERROR" in line]
     if twin.differs(Difference.ALL_RELOADED):
         own = ["haop", "template database", "monitor", "replicator", "rewinder"]
+        own.append("session user")  # haop's superuser, as whom psql logs in once the owner's password has changed
         if twin.stack.superuser != "postgres":
             own.append('role "postgres"')  # haop has created it
         errors = [line for line in errors if not any(name in line for name in own)]
