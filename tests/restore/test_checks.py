@@ -22,7 +22,7 @@ NOTE, MISSING, NOTHING = "notes", "missing", None
 CHECKS = ("room", "publications", "architecture", "collations", "overwrite", "snapshot", "deployment")
 # The disks have room, and no restore here may overwrite a file: test_room.py and test_preflight.py have those refusals.
 EXPECTED = {
-    "undo": (NOTHING, NOTE, NOTHING, NOTHING, NOTHING, NOTE, NOTE),
+    "undo": (NOTHING, NOTE, NOTHING, NOTHING, NOTHING, NOTHING, NOTE),
     "table": (NOTHING, NOTE, NOTHING, NOTHING, NOTHING, NOTHING, NOTE),
     "file": (NOTHING, NOTHING, NOTHING, NOTHING, NOTHING, MISSING, NOTHING),
     "copy": (NOTHING, NOTHING, NOTE, NOTE, NOTHING, NOTHING, NOTHING),
