@@ -310,6 +310,7 @@ def test_up_from_backup_warns_that_it_restores_no_files_and_its_hint_brings_them
     before, files, time = stack.orders(), described(uploads(stack)), datetime.now().astimezone().isoformat()
     stack.docker("compose", "down", "--volumes")
     stack.up("db")
+    assert "missing: the volume uploads, which had " in stack.haop("restore", "cluster", "--latest", "--dry-run")
 
     said = stack.haop("up", "--from-backup", "--yes")
 
