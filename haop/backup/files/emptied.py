@@ -48,8 +48,13 @@ def successor(earlier: Contents, present: Sequence[Named]) -> Named | None:
     return next(iter(same_name + same_place), None)
 
 
-def since(before: Iterable[Contents], present: Sequence[Contents], missing: Collection[str]) -> list[Contents]:
-    """Return the contents that are lost. `missing` are the names of the selected mounts that do not exist."""
+def since(
+    before: Iterable[Contents], present: Sequence[Contents], missing: Collection[str], rewritten: Collection[str] = ()
+) -> list[Contents]:
+    """Return the contents that are lost.
+
+    `missing` names the selected mounts that do not exist, and `rewritten` those whose files are all new or changed.
+    """
 
     def is_lost(earlier: Contents) -> bool:
         if not (now := successor(earlier, present)):  # a deployment may drop a mount of code or settings
@@ -61,7 +66,9 @@ def since(before: Iterable[Contents], present: Sequence[Contents], missing: Coll
         are_all_new = (
             bool(earlier.checksums) and now.files < earlier.files and {*now.checksums}.isdisjoint(earlier.checksums)
         )
-        return (are_all_new or now.files <= earlier.files // _LEFT_OVER) and not is_excluded
+        # An application that starts on an empty volume writes its keys and settings again, under their former names.
+        left_over = 2 if now.name in rewritten else _LEFT_OVER
+        return (are_all_new or now.files <= earlier.files // left_over) and not is_excluded
 
     return [*filter(is_lost, before)]
 

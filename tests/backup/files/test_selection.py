@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from collections import defaultdict
 from contextlib import chdir
 from dataclasses import asdict, replace
@@ -237,19 +238,33 @@ def test_mount_is_emptied_if_it_loses_nearly_all_files(before, now, is_lost):
     ],
 )
 def test_few_files_are_lost_although_the_application_has_written_new_ones(tmp_path, before, now, is_lost):
-    def contents(folder, names):
-        for name in names.split():
-            write(tmp_path / folder / name, "")
-        mount = Mount(name="uploads", source="uploads", location=f"/{folder}", is_data=True)
-        manifest = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(mount,))
-        job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
-        with (
-            patch("haop.backup.files.manifest.snapshot_path", lambda location: f"{tmp_path}{location}"),
-            patch.object(snapshot, "_store", return_value=(defaultdict(int, snapshot_id="1"), [])),
-        ):
-            return snapshot.take(Mock(), job).contents
+    earlier = take_uploads(tmp_path / "before", before).contents
+    assert bool(take_uploads(tmp_path / "now", now, contents=earlier).emptied) == is_lost
 
-    assert bool(emptied.since(contents("before", before), contents("now", now), ())) == is_lost
+
+@pytest.mark.parametrize(
+    ("left", "is_written_again", "is_lost"),
+    [("key settings", True, True), ("key settings", False, False), ("key settings a b", True, False)],
+)
+def test_uploads_are_lost_although_the_application_has_written_its_first_files_again(
+    tmp_path, left, is_written_again, is_lost
+):
+    earlier = take_uploads(tmp_path / "before", "key settings a b c").contents
+    examined_at = time.time() + (-60 if is_written_again else 60)
+    assert bool(take_uploads(tmp_path / "now", left, contents=earlier, examined_at=examined_at).emptied) == is_lost
+
+
+def take_uploads(folder, names, *, contents=(), examined_at=0):
+    for name in names.split():
+        write(folder / name, "")
+    mount = Mount(name="uploads", source="uploads", location=str(folder), is_data=True)
+    manifest = Manifest(project={}, project_name="shop", database="db", user=0, group=0, mounts=(mount,))
+    job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=examined_at)
+    with (
+        patch("haop.backup.files.manifest.snapshot_path", lambda location: location),
+        patch.object(snapshot, "_store", return_value=(defaultdict(int, snapshot_id="1"), [])),
+    ):
+        return snapshot.take(Mock(), replace(job, contents=contents))
 
 
 def test_folders_and_the_databases_files_do_not_count_as_content(tmp_path):

@@ -22,11 +22,16 @@ class Inventory:
     database_folders: set[str] = field(default_factory=set)
     devices: list[str] = field(default_factory=list)
     files: Counter[str] = field(default_factory=Counter)  # by the folder that has them
+    unchanged: set[str] = field(default_factory=set)  # the folders with a file from before `since`
     first_files: list[str] = field(default_factory=list)  # all of them, unless they are many
 
     def count(self, path: str) -> int:
         """Return the number of files and links below a folder."""
         return sum(number for folder, number in self.files.items() if f"{folder}/".startswith(f"{path}/"))
+
+    def has_only_new_files(self, path: str) -> bool:
+        """Return whether every file below a folder was written since the time that `examine` was given."""
+        return not any(f"{folder}/".startswith(f"{path}/") for folder in self.unchanged)
 
 
 def examine(tops: Iterable[str], skipped: Collection[str], known: Collection[str], since: float) -> Inventory:
@@ -44,7 +49,9 @@ def examine(tops: Iterable[str], skipped: Collection[str], known: Collection[str
             elif stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode):
                 found.devices.append(path)
             elif stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
-                found.files[path.rpartition("/")[0]] += 1
+                found.files[folder := path.rpartition("/")[0]] += 1
+                if status.st_ctime < since:
+                    found.unchanged.add(folder)
                 if len(found.first_files) < MANY_FILES:
                     found.first_files.append(path)
                 if (status.st_ctime >= since or path in known) and _is_sqlite(path, status):

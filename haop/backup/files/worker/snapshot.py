@@ -35,7 +35,8 @@ def take(restic: Restic, job: Take) -> Taken:
     links = (each.name for each in job.manifest.mounts if os.path.realpath(each.path) != each.path)
     problems = [*job.manifest.problems, *(f"{name} has become a symbolic link" for name in links), *problems]
     contents = [*_contents(job, found, skipped | excluded)]
-    lost = emptied.since(job.contents, contents, job.missing)
+    rewritten = [each.name for each in job.manifest.mounts if job.examined_at and found.has_only_new_files(each.path)]
+    lost = emptied.since(job.contents, contents, job.missing, rewritten)
     lacking = emptied.still_lacking([*job.emptied, *lost], contents)
     manifest = replace(
         job.manifest,
