@@ -224,7 +224,7 @@ def test_passwords_are_kept_or_generated_per_role(
     assert set(found.environment) == environment
     assert [account.name for account in found.accounts] == accounts
     assert {remark.code for remark in found.remarks} == codes | {"port", "old-stack", "checksums-off"}
-    assert "secret" not in repr(found)
+    assert "secret" not in repr(found).replace("secrets=", "")  # the password, and not the name of that field
 
 
 @pytest.mark.parametrize(
