@@ -93,7 +93,7 @@ def test_outcome_repeats_a_database_that_the_operator_has_given_up():
     assert checks.remarks == [Remark(Verdict.NOTE, lost)]
 
 
-def test_what_is_missing_decides_the_code_and_the_next_step_of_any_spelling():
+def test_missing_data_set_the_exit_code_and_next_step_in_old_and_new_commands():
     checks = passed(Kind.FILE, is_former_spelling=True)
     checks.note("the last minute is lost", "do nothing")
     assert (checks.outcome([]).exit_code, checks.outcome([]).next) == (0, None)
