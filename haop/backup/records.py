@@ -1,7 +1,28 @@
 """What backups and restores store outside of the repository; `layout.py` describes the repository."""
 
+from dataclasses import dataclass
+
 from haop.core.state.record import Deleted, Entry, Kind, Location, Record
 
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OffsiteDrill:
+    """The result of a `haop drill restore --offsite` that has reached a verdict."""
+
+    id: str  # of its report
+    at: float  # when it began, in seconds since 1970
+    store: str  # `last_drill.store_digest` of the store and the password that production had
+    is_restored: bool  # False: there was no room for a copy, and the objects were only verified as a stream
+    problems: tuple[str, ...] = ()  # why a lost machine would not come back whole; with none the drill has passed
+    lacks: tuple[str, ...] = ()  # what else a lost machine would lack, by the owner's choice
+
+
+LAST_OFFSITE_DRILL = Record(
+    "offsite-drill.json",
+    OffsiteDrill,
+    about="The result of the last restore drill from the offsite store. Over hosts etcd has it.",
+    deleted=Deleted.WITH_DATA,
+)
 RESTORING_NODE = Record(
     "restoring",
     str,
