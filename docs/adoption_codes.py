@@ -18,7 +18,7 @@ HEAD = """\
 <!-- Written by docs/adoption_codes.py. Do not edit: change haop/model/catalogue/adoption.toml, then run it again. -->
 
 [haop adopt](adopt.md) turns an existing PostgreSQL container into a cluster. This page lists every code in its plan and
-its `--json` output.
+its `--json` output. `haop explain CODE` also says what to do about a refusal.
 
 ## Reasons for refusal"""
 REFUSALS = {
@@ -58,9 +58,9 @@ def main() -> int:
 def page() -> str:
     lines = [HEAD]
     for only, introduction in REFUSALS.items():
-        lines += [f"\n{introduction}\n\n| code | the database | do |\n|---|---|---|"]
+        lines += [f"\n{introduction}\n\n| code | the database |\n|---|---|"]
         refusals = (each for each in catalogue.adoption_remarks("refusals") if each.only == only)
-        lines += [row(f"`{each.code}`", each.meaning, each.remedy) for each in refusals]
+        lines += [row(f"`{each.code}`", each.meaning) for each in refusals]
     lines += ["\n## Notes in the plan"]
     for brief, introduction in NOTES.items():
         lines += [f"\n{introduction}\n\n| code | means |\n|---|---|"]

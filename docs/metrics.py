@@ -50,7 +50,7 @@ def alert_row(alert: Alert) -> str:
         for labels in [(selector.node, selector.severity)]
     )
     other = (
-        "most other errors and warnings; [each finding](troubleshooting.md) names its alert"
+        "most other errors and warnings; `haop explain CODE` names a finding's alert"
         if alert is OTHER
         else "none; an event"
     )

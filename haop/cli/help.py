@@ -64,7 +64,7 @@ class _ScreenFormatter(_ClickFormatter):  # type: ignore[misc]
 
 class _Context(_ClickContext):  # type: ignore[misc]
     def make_formatter(self) -> Any:
-        width = None if self.terminal_width else screen_width(sys.stdout)  # the manual's generator sets its own
+        width = None if self.terminal_width else screen_width(sys.stdout)
         return _ScreenFormatter(min(width, _WIDEST)) if width else super().make_formatter()
 
 

@@ -20,8 +20,10 @@ import typer.main
 
 from benchmarks import figures
 from haop.cli.app import app
+from haop.model.catalogue.explanations import explanations
 from haop.model.config.table import Table
 from tests import checkout, shellcheck
+from tests.manual import documented_findings
 from tests.releases import golden
 
 pytestmark = pytest.mark.quick
@@ -154,6 +156,15 @@ def test_every_link_resolves(page: Path) -> None:
         file = (page.parent / path).resolve() if path else page
         assert file.exists(), target
         assert not heading or heading in anchors(file), target
+
+
+def test_every_link_of_haop_explain_resolves() -> None:
+    """The manual has only one line of each text."""
+    for each in explanations():
+        for path, heading in re.findall(r"\]\((?!\w+:)([^)#\s]*)#?([^)\s]*)\)", each.markdown):
+            page = DOCS / (path or each.page)
+            assert page.exists(), f"{each.code}: {path}"
+            assert not heading or heading in anchors(page), f"{each.code}: {path}#{heading}"
 
 
 def test_the_benchmark_tables_have_the_recorded_figures() -> None:
@@ -337,23 +348,19 @@ def error_in_hint(words: list[str]) -> str | None:
     return "NODE is missing" if needs and not re.match(r"NODE|db\d|\$HAOP_NODE", words[0] if words else "") else None
 
 
-def test_the_section_of_a_command_names_all_its_options() -> None:
-    """Also those that the page explains elsewhere."""
-    for section in (DOCS / "commands.md").read_text().split("\n## ")[1:]:
-        name, command = section.partition("\n")[0], command_tree()
-        for word in name.split()[1:]:
-            command = command.commands[word]
-        options = {each for it in command.params if not it.hidden for each in it.opts if each.startswith("--")}
-        assert options <= set(re.findall(r"--[a-z-]+", section)), name
-
-
 def test_exit_codes_are_listed_once() -> None:
-    for section in (DOCS / "commands.md").read_text().split("\n## ")[1:]:
-        assert section.count("Exit codes:") <= 1, section.partition("\n")[0]
+    commands = [command_tree()]
+    for command in commands:
+        commands += getattr(command, "commands", {}).values()
+        assert f"{command.help}{command.epilog}".count("Exit codes:") <= 1, command.name
+
+
+def test_the_commands_page_has_every_exit_code() -> None:
+    assert re.findall(r"(?m)^\| (\d+) \|", (DOCS / "commands.md").read_text()) == [*"012345", "130"]
 
 
 def test_every_finding_is_explained_and_nothing_else() -> None:
-    explained = set(re.findall(r"^### ([a-z][a-z0-9_-]*)$", (DOCS / "troubleshooting.md").read_text(), re.MULTILINE))
+    explained = documented_findings()
     # The codes of `haop adopt`, about a database that haop does not manage yet, have a table row each.
     remarks = set(re.findall(r"^\| `([a-z0-9-]+)` \|", (DOCS / "adopt-codes.md").read_text(), re.MULTILINE))
     found = {path.relative_to(ROOT): codes(path) for path in (ROOT / "haop").rglob("*.py")}
@@ -469,6 +476,8 @@ def command_tree() -> Any:
 
 
 def anchors(page: Path) -> set[str]:
-    """Headings, as GitHub names them."""
-    headings = re.findall(r"^#+ (.*)$", outside_of_blocks(page.read_text()), re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    """Headings, as GitHub names them, and the named rows of tables."""
+    text = outside_of_blocks(page.read_text())
+    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    rows = re.findall(r'<a id="([\w-]+)">', text)
+    return {*rows, *(re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings)}

@@ -1,4 +1,4 @@
-"""`haop explain` prints the manual, without a project."""
+"""`haop explain` prints the catalogue, without a project."""
 
 import json
 import re
@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from haop.cli.app import app
 from haop.model.catalogue import explanations
+from haop.monitoring import alerts
 
 pytestmark = pytest.mark.quick
 
@@ -51,10 +52,16 @@ def test_an_unknown_code_names_the_nearest() -> None:
 
 def test_every_code_of_the_manual_is_listed() -> None:
     pages = (DOCS / "troubleshooting.md").read_text() + (DOCS / "adopt-codes.md").read_text()
-    codes = {a or b for a, b in re.findall(r"(?m)^### ([a-z_-]+)$|^\| `([a-z0-9-]+)` \|", pages)}
+    codes = {a or b for a, b in re.findall(r'(?m)<a id="([\w-]+)">|^\| `([a-z0-9-]+)` \|', pages)}
     assert len(codes) > 100
     assert codes <= set(explain().split())
     assert codes <= {entry["code"] for entry in json.loads(explain("--json"))["explanations"]}
+
+
+def test_every_alert_that_names_haop_explain_is_explained() -> None:
+    named = re.findall(r"haop explain (Haop\w+)", "\n".join(map(alerts._description, alerts.ALERTS)))
+    assert len(named) > 30
+    assert all(map(explanations.explain, named))
 
 
 def test_no_markup_is_left_and_every_reference_works() -> None:

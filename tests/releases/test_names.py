@@ -1,12 +1,12 @@
 """No public name is removed: commands, flags, exit codes, keys, finding codes, events, metrics, the Django kit."""
 
 import json
-import re
 
 import pytest
 
 from haop import __version__
 from haop.model.config.sections import FORMER_EVENTS
+from tests.manual import documented_findings
 from tests.releases import golden
 from tests.releases.versions import CHECKOUT, CURRENT, LAST, RELEASES, released
 
@@ -33,7 +33,7 @@ def test_the_golden_files_have_every_name_of_the_last_release(folder):
 @pytest.mark.quick
 def test_every_documented_finding_is_golden():
     """A code that names.py does not see would not be protected."""
-    documented = re.findall(r"(?m)^### ([a-z][a-z0-9_-]*)$", (CHECKOUT / "docs/troubleshooting.md").read_text())
+    documented = documented_findings()
     assert len(documented) > 100
     checks = {line.partition(" = ")[2] for line in golden.read("json-local") if line.startswith("check: ")}
     assert not {*documented} - golden.read("findings") - checks

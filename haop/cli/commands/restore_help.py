@@ -13,9 +13,6 @@ _OF_EVERY_RESTORE = {"dry_run", "yes", "as_json", "help"}
 class RestoreCommand(TyperCommand):
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the argument and the command's own options as a table, and the shared options as sentences."""
-        if ctx.max_content_width:  # only the manual's generator sets it, and the manual has room for all rows
-            super().format_options(ctx, formatter)
-            return
         rows = {each.name: row for each in self.get_params(ctx) if (row := each.get_help_record(ctx))}
         with formatter.section("Options"):
             formatter.write_dl([row for name, row in rows.items() if name not in _TARGETS | _OF_EVERY_RESTORE])

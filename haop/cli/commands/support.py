@@ -29,7 +29,7 @@ def explain(
 ) -> None:
     """Explain a finding: what it means, and what to do.
 
-    Prints its section of the manual; without CODE, lists all codes. Needs no project and no network.
+    Also explains alerts and the codes of haop adopt. Without CODE, lists all codes. Needs no project and no network.
 
     \b
     Examples:

@@ -47,6 +47,7 @@ class Entry:
     reason: str  # why haop looks for it; only `haop doctor` prints it
     severities: Sequence[Severity]
     meaning: str  # what is wrong, and what follows from it; with several severities, which one applies when
+    summary: str = ""  # its line in the manual, if the first sentence of `meaning` cannot stand alone
     action: str = ""  # what haop has done about it; "nothing" only where an operator would expect more
     remedy: str
     notes: str = ""
@@ -79,11 +80,16 @@ class Remark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Topic:
-    """A section of the reference that is about no finding."""
+    """A text of `haop explain` that is about no finding."""
 
     heading: str
     text: str
-    chapter: str | None = None  # None: it is a chapter itself
+    summary: str = ""  # its line in the manual, if the first sentence of `text` cannot stand alone
+    chapter: str | None = None  # None: "Other topics"
+
+    @property
+    def codes(self) -> list[str]:
+        return [name.lower().replace(" ", "-") for name in self.heading.split(", ")]
 
 
 @cache
@@ -112,7 +118,7 @@ def adoption_remarks(kind: Literal["refusals", "notes"]) -> Sequence[Remark]:
 
 
 def topics() -> Sequence[Topic]:
-    """Return the sections of the reference that are about no finding."""
+    """Return the texts of `haop explain` that are about no finding."""
     return [Topic(**values) for values in _read("topics")["topics"]]
 
 

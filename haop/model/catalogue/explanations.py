@@ -1,4 +1,4 @@
-"""The entries of the catalogue as Markdown for the reference, and as plain text for `haop explain`."""
+"""The entries of the catalogue as Markdown and as plain text, for `haop explain`."""
 
 import difflib
 import re
@@ -11,7 +11,7 @@ from haop.model import catalogue
 from haop.model.wrapping import wrap
 
 FINDINGS_PAGE, ADOPTION_PAGE = "troubleshooting.md", "adopt-codes.md"
-STATUS, DOCTOR = "Found by haop status", "Found by haop doctor"
+STATUS, DOCTOR, OTHER = "Found by haop status", "Found by haop doctor", "Other topics"
 _LINK = re.compile(r"\[([^\]]+)\]\(([^)\s]+)\)")
 
 
@@ -90,9 +90,8 @@ def _alerts(entry: catalogue.Entry) -> str:
 
 def _topics() -> Iterator[Explanation]:
     for topic in catalogue.topics():
-        for name in topic.heading.split(", "):
-            code = name.lower().replace(" ", "-")
-            yield Explanation(code, topic.chapter or "Other topics", FINDINGS_PAGE, topic.text.strip())
+        for code in topic.codes:
+            yield Explanation(code, topic.chapter or OTHER, FINDINGS_PAGE, topic.text.strip())
 
 
 def _remarks() -> Iterator[Explanation]:
@@ -135,7 +134,7 @@ def _plain(markdown: str, page: str) -> str:
         if "://" in target:
             return target
         if not target.startswith("#") or page != FINDINGS_PAGE:
-            return f"{words} (docs/{target})"
+            return f"{words} (docs/{page if target.startswith('#') else ''}{target})"
         command = f"`haop explain {target[1:]}`"
         return command if words == target[1:] else f"{words} ({command})"
 
