@@ -195,7 +195,7 @@ compress() {  # a segment; keeps its modification time, the time of its last rec
 
 # Whether all WAL of the primary is here. Sets confirmed to the time of the check, the timeline and the position; the file
 # "current" has the last such result.
-is_current() {
+is_current() {  # with "urgent": also reads the WAL, since the receiver's next report can take a second
     asked=$(now)
     answer=$(primary_command IDENTIFY_SYSTEM 2>/dev/null) || return 1
     read -r _ timeline written _ <<ANSWER
@@ -204,7 +204,7 @@ ANSWER
     for _ in $(seq 20); do
         now=$(received_lsn) || return 1
         if [ ! -d "$wal" ] || [ -z "$now" ]; then return 1; fi
-        if [ "$(position "$now")" -ge "$(position "$written")" ]; then
+        if [ "$(position "$now")" -ge "$(position "$written")" ] || { [ "${1:-}" ] && has_records "$now" "$written"; }; then
             for partial in "$wal"/*.partial; do  # one that is complete meanwhile has been flushed, and renamed
                 if ! sync -d "$partial" 2>/dev/null && [ -e "$partial" ]; then return 1; fi
             done
@@ -217,6 +217,17 @@ ANSWER
     reconnect_after_clock_step
     return 1
 }
+
+# Whether the segment that is being received has valid records from one LSN to another. Until `compare_received` has
+# run, it may have WAL that the primary has lost.
+has_records() (
+    exec >/dev/null 2>&1
+    segment_size
+    name=$(segment_name "$timeline" "$(position "$1")")
+    [ -z "$(ls "$received")" ] && links=$(mktemp -d /tmp/haop.XXXXXX) || exit 1
+    trap 'rm -rf "$links"' EXIT
+    ln -s "$wal/$name.partial" "$links/$name" && "${bin}pg_waldump" --quiet --path "$links" --start "$1" --end "$2" "$name"
+)
 
 tend() {  # every ten seconds
     if [ -f "$conflict" ]; then return; fi

@@ -184,7 +184,7 @@ health() {
 
 state() {  # with "alone": without a question to the primary, as for another cluster's repository
     if [ -z "${1:-}" ]; then
-        is_current || true
+        is_current urgent || true
     elif [ -d "$wal" ] && type flock >/dev/null 2>&1 && ! flock -ns "$wal" true; then
         echo 'receiving yes'
     fi
