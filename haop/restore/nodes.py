@@ -69,12 +69,16 @@ def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None
     """
     source, are_lost = request.source, _are_lost(cluster)
     # A protected container may have data that haop cannot see.
-    container = cluster.runtime.state(NODE).state if cluster.project.spec.container else State.ABSENT
-    if not (request.has_target or (are_lost and container is State.ABSENT)):
-        hint = "find the commit of the mistake: haop backup changes; then give one of --before, --to-time, --to-name"
-        raise Refused(
-            "restore to which moment?", hint=f"{hint}, --to-lsn and --latest; what is possible: haop backup list"
+    container = cluster.runtime.state(NODE) if cluster.project.spec.container else None
+    is_absent = not container or container.state is State.ABSENT
+    if not (request.has_target or (are_lost and is_absent)):
+        hint = (
+            "find the commit of the mistake: haop backup changes; then give one of --before, --to-time, --to-name, "
+            "--to-lsn and --latest"
         )
+        if container and (is_absent or container.other_data):
+            hint = "if the container has lost its data, bring the last commit back: haop restore cluster --latest"
+        raise Refused("restore to which moment?", hint=f"{hint}; what is possible: haop backup list")
     if are_lost:
         return NodesRequest(source=source, skips_ids=request.keeps_sequences is not False, dry_run=request.dry_run)
     if source.lineage or source.store_time:

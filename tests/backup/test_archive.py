@@ -4,6 +4,7 @@ import re
 import shutil
 from collections.abc import Iterator
 
+import psutil
 import pytest
 
 from haop.backup import commands as backup
@@ -53,6 +54,23 @@ def shop(shared: Cluster) -> Iterator[Cluster]:
 def log(cluster: Cluster) -> str:
     """The log of the backup service."""
     return "\n".join(line.message for line in cluster.runtime.logs(["backup"]))
+
+
+@pytest.mark.runtimes("local")
+def test_archive_is_complete_only_after_the_receiver_has_written_the_last_commit(shop: Cluster) -> None:
+    folder = str(repository(shop) / "wal")
+    (receiver,) = (
+        each for each in psutil.process_iter() if each.name() == "pg_receivewal" and folder in each.cmdline()
+    )
+    write(shop, 90, 90)
+    receiver.suspend()
+    try:
+        write(shop, 91, 91)
+        assert not BackupService.of(shop).read().health.complete
+    finally:
+        receiver.resume()
+    await_archived(shop)
+    assert 91 in restored_rows(shop, Target())
 
 
 @pytest.mark.parametrize("segments", [0, 3])

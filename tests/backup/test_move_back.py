@@ -305,6 +305,7 @@ def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database)
         ("ALTER TABLE goods DROP price", "goods", "add these columns again", ": public.goods.price"),
         ("ALTER TABLE goods ADD cost int", "goods", "copy the values", "into public.goods."),
         ("DROP TABLE goods CASCADE; CREATE TABLE goods (id int PRIMARY KEY)", "goods", "to replace", ".sql"),
+        ("DROP TABLE goods; CREATE TABLE goods AS SELECT 1 AS id", "goods", "copy the rows that you need", ".sql"),
     ):
         printed = shop.restore(mistake, "--table", table)
         (line,) = re.findall("Next.*", printed)

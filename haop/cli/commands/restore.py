@@ -316,8 +316,8 @@ def cluster(
 ) -> None:
     """Take all databases back to a target, or restore nodes that lost their data.
 
-    Later writes are gone; the old data are kept until you delete them. Only if no node has data, the default target is
-    --latest.
+    Later writes are gone; the old data are kept until you delete them. Only if haop sees that no node has data, the
+    default target is --latest.
 
     Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete, 4 no primary.
 

@@ -110,12 +110,20 @@ def _next(project: Project, selection: TableSelection, restored: RestoredTables)
     if plan.moves.are_gone:
         return [f"Next, bring back {returning(restored)}:", command]
     originals = restored.originals
+    keeping_rows = [
+        f"Next, copy the rows that you need into {subjects}, which keeps all later rows.",
+        f"Only to give up the later rows and replace {subjects}, run DROP TABLE ... CASCADE, and then:",
+        command,
+    ]
+    if filled := [each.copy for each in originals if not each.is_same and each.has_rows]:
+        return [
+            f"Created again or brought back since the target, and has rows: {_former_names(filled)}.",
+            *keeping_rows,
+        ]
     if originals and not restored.is_latest and all(each.is_same for each in originals):
         return _beside_originals(originals, subjects, is_one=is_one, listing=_listing_command(project, selection)) or [
             f"Without a primary key, so an undo is not possible: {_keyless(originals)}.",
-            f"Next, copy the rows that you need into {subjects}, which keeps all later rows.",
-            f"Only to give up the later rows and replace {subjects}, run DROP TABLE ... CASCADE, and then:",
-            command,
+            *keeping_rows,
         ]
     step = f"Next, to replace {subjects}, run DROP TABLE ... CASCADE, which loses all later rows, and then:"
     return [*_why_replace(originals), step, command]

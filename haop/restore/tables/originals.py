@@ -16,6 +16,7 @@ class Original(NamedTuple):
     has_key: bool  # a primary key
     lost_columns: Sequence[str]  # the copy has them; here they are gone, or have another type
     has_more_columns: bool
+    has_rows: bool  # or has had some since its last VACUUM
 
 
 def find(link: BoundedConnection, objects: Iterable[Item]) -> Iterator[Original]:

@@ -158,7 +158,7 @@ def test_new_data_are_not_touched_and_no_backup_expires(shop):
     assert shop.problems(3) == ["other-data"]
     assert "no backup expires" in shop.haop("backup", "prune", code=1)
     assert shop.sql(_TRACES) == "0"
-    assert "restore to which moment?" in shop.haop("restore", "cluster", "--yes", code=2)
+    assert "haop restore cluster --latest" in shop.haop("restore", "cluster", "--yes", code=2)
     shop.haop("restore", "cluster", "--latest", "--yes")
     assert shop.orders() == orders
     assert int(shop.sql("SELECT nextval('orders_id_seq')")) > 100_000 + orders  # the present values were lost

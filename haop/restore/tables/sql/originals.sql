@@ -9,7 +9,9 @@ SELECT live.oid = %(oid)s::oid AS is_same,
         ORDER BY attnum
     ) AS lost_columns,
     (SELECT count(*) FILTER (WHERE attrelid = live.oid) > count(*) FILTER (WHERE attrelid = copy.oid)
-        FROM pg_attribute WHERE attrelid IN (live.oid, copy.oid) AND attnum > 0 AND NOT attisdropped) AS has_more_columns
+        FROM pg_attribute WHERE attrelid IN (live.oid, copy.oid) AND attnum > 0 AND NOT attisdropped) AS has_more_columns,
+    pg_relation_size(live.oid) > 0
+        OR EXISTS (SELECT FROM pg_partition_tree(live.oid) WHERE pg_relation_size(relid) > 0) AS has_rows
 FROM pg_class AS live JOIN pg_namespace AS home ON home.oid = live.relnamespace,
     pg_class AS copy JOIN pg_namespace AS new ON new.oid = copy.relnamespace
 WHERE (home.nspname, live.relname, new.nspname, copy.relname) = (%(home)s::name, %(name)s::name, %(schema)s::name, %(name)s::name)
