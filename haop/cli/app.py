@@ -32,11 +32,11 @@ EPILOG = """Exit codes:
 
 \b
 Examples:
+  haop protect db --backup /mnt/backups/shop
+  haop adopt db             automatic failover for your Compose service
   haop demo                 a complete failover in a temporary folder
   haop init shop && haop -C shop up
   haop -C shop drill failover
-  haop protect db --backup /mnt/backups/shop
-  haop adopt db             automatic failover for your Compose service
 """
 
 

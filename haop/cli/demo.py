@@ -123,7 +123,7 @@ def _require_web(runtime: str) -> None:
     if DEPLOYMENTS[runtime].in_containers:
         raise Refused(
             "--web works only with --runtime local",
-            hint="with compose, a [web] table without an image in haop.toml runs the same application",
+            hint="on Compose, haop init --web runs the same application",
         )
     demo_web.require()
 

@@ -21,13 +21,13 @@ _ClickFormatter: Any = _ClickContext.formatter_class
 class Task(Enum):
     """The sections of `haop --help`, in their order."""
 
-    START = "Start a new cluster"
     STEPS = "Four steps for the database that you have"
+    BACKUP = "Back up and restore"
+    START = "Start a new cluster"
     CONNECT = "Connect"
     DIAGNOSE = "Find out what is wrong"
     MAINTAIN = "Stop and maintain"
     FAILURE = "After a failure"
-    BACKUP = "Back up and restore"
     WATCH = "Automatic failover and alerts"
     OTHER = "Other commands"
 

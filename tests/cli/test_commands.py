@@ -291,6 +291,35 @@ def test_redis_password_is_generated_only_with_redis(haop: Haop, folder: Path) -
 
 
 @pytest.mark.quick
+@pytest.mark.usefixtures("no_docker")
+def test_init_with_web_turns_the_demo_application_on(haop: Haop, folder: Path) -> None:
+    done = haop("init", "with-web", "--web", "--runtime", "compose", "--first-port", "8000")
+    assert done.code == 0, done.err
+    spec = load(folder / "with-web").spec
+    web = spec.sidecars["web"]
+    assert web.port not in {node.port for node in spec.nodes}
+    assert f"http://127.0.0.1:{web.port}/" in done.out
+    assert "redis" in spec.sidecars
+    assert (folder / "with-web" / "stack" / "web" / "Dockerfile").exists()
+
+
+@pytest.mark.quick
+@pytest.mark.usefixtures("no_docker")
+def test_init_with_web_is_refused_without_compose(haop: Haop, folder: Path) -> None:
+    done = haop("init", "web-refused", "--web")
+    assert done.code == 2
+    assert "--web needs Docker Compose" in done.err
+    assert not (folder / "web-refused").exists()
+
+
+@pytest.mark.quick
+def test_init_with_web_warns_in_an_existing_project(haop: Haop, folder: Path) -> None:
+    init_project(haop, "web-too-late", runtime="compose")
+    assert "--web has no effect" in haop("init", "web-too-late", "--web").err
+    assert "web" not in load(folder / "web-too-late").spec.sidecars
+
+
+@pytest.mark.quick
 def test_second_init_changes_nothing(haop: Haop, folder: Path) -> None:
     init_project(haop, "twice")
     before = {path: path.read_bytes() for path in (folder / "twice").rglob("*") if path.is_file()}

@@ -68,6 +68,9 @@ def init(
     pg_bindir: Annotated[
         Path | None, typer.Option(help="Folder of PostgreSQL's binaries (or HAOP_PG_BINDIR); default: detected.")
     ] = None,
+    web: Annotated[
+        bool, typer.Option("--web", help="Also run a Django application with Redis and /api/health/; needs Compose.")
+    ] = False,
     backup: BackupOption = None,
     offsite: OffsiteOption = None,
 ) -> None:
@@ -79,6 +82,7 @@ def init(
     \b
     Examples:
       haop init shop
+      haop init shop --web
       haop init shop --backup /mnt/backups/shop
       haop init shop --backup /mnt/backups/shop --offsite s3://backups/shop
       haop init shop --nodes 3 --durability sync --first-port 6000
@@ -109,6 +113,7 @@ def init(
         first_port=first_port,
         bindir=str(pg_bindir.resolve()) if pg_bindir else None,
         hosts=tuple(host or ()),
+        web=web,
     )
     if offsite is not None and is_new:
         _init_with_store(ctx, root, directory, options, offsite)
@@ -116,6 +121,8 @@ def init(
     done = initialise(root, options)
     if offsite is not None:
         Terminal().warn("--offsite has no effect: the project exists already", store_hint(done.project.spec))
+    if web and not done.created and "web" not in done.project.spec.sidecars:
+        Terminal().warn("--web has no effect: the project exists already", "add [web] to haop.toml, then run haop up")
     show(initialised(done, directory))
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
+from haop.addons.web.config import Web
 from haop.cli.output import Part, Result, styled, verbatim
 from haop.core.operations.init import ALLOW_REMARK, InitResult
 from haop.core.operations.render import Rendering, summary
@@ -35,6 +36,8 @@ def initialised(done: InitResult, directory: Path) -> Result:
         lines.append(ALLOW_REMARK)
     if done.runtime_reason:
         lines.append(f"runtime {spec.runtime}: {done.runtime_reason}")
+    if isinstance(web := spec.sidecars.get(Web.name), Web):
+        lines.append(f"Django application, after haop up: http://127.0.0.1:{web.port}/ and /api/health/")
     step = "" if directory == Path() else f"cd {quote(str(directory))} && "
     last = Text(f"settings: haop.toml; passwords: .env; next: {step}haop up")
     return Result([*lines, *git_clean_warning(done.project), last])

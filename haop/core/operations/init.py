@@ -46,6 +46,7 @@ from haop.system.files import sync_folder
 ALLOW_REMARK = (
     "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
 )
+_WEB_PORT = 8000
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +72,7 @@ class InitOptions:
     first_port: int | None = None
     bindir: str | None = None
     hosts: tuple[str, ...] = ()  # as `parse_hosts` reads them
+    web: bool = False  # the stack also runs the demo application
     protection: Protection = field(default_factory=Protection)
 
 
@@ -107,6 +109,8 @@ def initialise(folder: Path, options: InitOptions) -> InitResult:
     chosen = None if wanted else choose_runtime()
     spec = specification(folder, options, wanted or (chosen.runtime if chosen else "local"))
     files = with_protection(rendering.project_files(spec, sizing.measure(spec, folder)), options.protection, spec.hosts)
+    if options.web:
+        files[CONFIG] = _with_web(files[CONFIG], spec)
     with _new_project(folder, files, Protection() if spec.hosts else options.protection) as project:
         detail = f"PostgreSQL {spec.postgres}, {len(spec.nodes)} nodes"
         project.record("init", "done", at=SYSTEM_CLOCK.now(), detail=detail)
@@ -135,6 +139,22 @@ def with_protection(files: Mapping[str, str], protection: Protection, hosts: Hos
         config = toml_text.with_table(config, "notify", {})
         env = env_file.with_values(env, {NOTIFY_URLS: protection.alerts})
     return {**files, CONFIG: config, ENV: env}
+
+
+def _with_web(config: str, spec: ClusterSpec) -> str:
+    """Return `haop.toml` with a table `[web]` that names no image, so that haop's demo application runs.
+
+    Raises:
+        Refused: the cluster does not run on Compose.
+    """
+    if spec.runtime != "compose":
+        hint = "omit --web, or use --runtime compose; without Docker, haop demo --web shows the application"
+        raise Refused(f"--web needs Docker Compose on one machine, and the runtime is {spec.runtime}", hint=hint)
+    ports = {*(node.port for node in spec.nodes), *(spec.endpoint.ports if spec.endpoint else ())}
+    port = free_ports(1, _WEB_PORT)
+    while port in ports:  # nothing listens on them yet
+        port = free_ports(1, port + 1)
+    return toml_text.with_table(config, "web", {"port": port})
 
 
 def create_backup_folder(protection: Protection) -> None:
