@@ -35,37 +35,41 @@ SIDES = {
     "Patroni fastest": "Patroni",
 }
 _OUTAGE, _OUTAGES = "{0:.1f}; {1:,}", "{0:.2f} ({2:.2f} to {3:.2f}); {1:,}"
-_BACK, _LOSS = "{:.1f} s, {:,} rows lost", "{:.0f} s, {:,} rows lost"
-# The most that a failure can lose, by docs/concepts.md.
-_NONE, _LAG, _DAY = " (at most 0)", " (at most the standby's lag)", " (at most a day of writes)"
-# The figures of the table "survival", as the project's README shows them.
-SUMMARY = Table(
-    "",
-    {
-        "plain": "a plain container with a nightly dump",
-        "protected": "1. `protect`",
-        "one": "2. `adopt`",
-        "two": "3. `follow`",
-        "three": "4. `move`",
-    },
-    {
-        "kill": ("PostgreSQL is killed", (*[_BACK + _NONE] * 4, _BACK + _LAG)),
-        "hang": ("PostgreSQL hangs", (*[_BACK + _NONE] * 4, _BACK + _LAG)),
-        "drop": ("a table is dropped, and you [restore it](docs/restore.md)", (_BACK + _DAY, *[_BACK + _NONE] * 4)),
-        "lost": (
-            "the primary's machine is lost",
-            (
-                f"you restore the dump: {_LOSS}{_DAY}",
-                *[f"you restore the offsite copy: {_LOSS} (at most 90 s of writes)"] * 2,
-                f"you run `haop promote`: {_LOSS}{_LAG}",
-                f"automatic, if the application runs on another: {_LOSS}{_LAG}",
-            ),
-        ),
-        "page": ("rate of a Django page", "{:.0f} %"),
-        "queries": ("rate of [tiny queries](docs/endpoint.md#what-it-costs): reads, writes", "{:.0f} %, {:.0f} %"),
-        "memory": ("idle [memory](docs/server.md#memory), without shared buffers", "{:.0f} MiB"),
-    },
-)
+_OFFSITE_LOSS = "It loses 90 s of writes with the machine, and nothing after a mistake."
+# The project's README has one row for each column of "survival": its label, what it survives, the most that it can
+# lose by the manual's page on guarantees, and its costs beside the measured ones.
+_STEPS = {
+    "plain": (
+        "a plain container with a nightly dump",
+        "It restarts after a crash.",
+        "It loses a day of writes after a mistake, or with the machine.",
+        "",
+    ),
+    "protected": (
+        "1. `protect`",
+        "You undo a mistake, and restore a lost machine from the offsite store.",
+        _OFFSITE_LOSS,
+        "; space for the backups",
+    ),
+    "one": (
+        "2. `adopt`",
+        "A standby also replaces a server that crashes or hangs, by itself.",
+        _OFFSITE_LOSS,
+        "; a second copy of the data",
+    ),
+    "two": (
+        "3. `follow`",
+        "You also replace a lost machine with one command, without a restore.",
+        "It loses the commits that the standby had not received, usually a fraction of a second.",
+        "; a second machine",
+    ),
+    "three": (
+        "4. `move`",
+        "The cluster also replaces a lost machine by itself.",
+        "It loses the same, or nothing with [strict synchronous commits](docs/concepts.md#what-synchronous-costs).",
+        "; three machines",
+    ),
+}
 _WITH_MEMORY = "{:.0f} s; {:.0f} MiB"
 # The label; the table, row and column of haop's write gap and of the plain container's; the goal for their ratio.
 _GOALS = {
@@ -268,10 +272,21 @@ def pages() -> dict[Path, str]:
     figures = read()
     tables = re.compile(r"^\| <!-- (\w+) -->.*\n(?:\|.*\n)*", re.MULTILINE)
 
-    def page(path: Path, layouts: Mapping[str, Table]) -> str:
-        return tables.sub(lambda found: markdown(found[1], layouts[found[1]], figures[found[1]]), path.read_text())
+    def table(found: re.Match[str]) -> str:
+        return markdown(found[1], TABLES[found[1]], figures[found[1]])
 
-    return {PAGE: page(PAGE, TABLES), FRONT_PAGE: page(FRONT_PAGE, {"survival": SUMMARY})}
+    return {
+        PAGE: tables.sub(table, PAGE.read_text()),
+        FRONT_PAGE: tables.sub(lambda _: _steps(figures["survival"]), FRONT_PAGE.read_text()),
+    }
+
+
+def _steps(survival: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
+    lines = [("<!-- survival -->step", "what it survives", "the most that it can lose", "what it costs"), ("---",) * 4]
+    for column, (label, survives, loses, more) in _STEPS.items():
+        costs = f"{survival['memory'][column][0]:.0f} MiB; {survival['page'][column][0]:.0f} % of the speed{more}"
+        lines.append((label, survives, loses, costs))
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
 def _ratios(figures: Mapping[str, Mapping[str, Mapping[str, Sequence[float] | str]]]) -> dict[str, dict[str, Cell]]:
@@ -294,7 +309,7 @@ def markdown(name: str, layout: Table, figures: Mapping[str, Mapping[str, Sequen
         forms = [form] * len(columns) if isinstance(form, str) else form
         cells = zip((figures[row].get(column, "–") for column in columns), forms, strict=True)
         lines.append([label, *(cell if isinstance(cell, str) else each.format(*cell) for cell, each in cells)])
-    return "".join(f"| {' | '.join(line)} |\n" for line in lines).replace(" 1 rows", " 1 row")
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
 if __name__ == "__main__":

@@ -191,10 +191,10 @@ def test_a_recorded_figure_reaches_both_pages(tmp_path: Path, monkeypatch: pytes
         (tmp_path / name).write_text(getattr(figures, name).read_text())
         monkeypatch.setattr(figures, name, tmp_path / name)
     expected = json.loads(figures.FIGURES.read_text())
-    expected["survival"]["lost"]["two"] = cell = [123.44, 1, 123.44, 123.44]
-    figures.record("survival", "two", {"lost": cell})
-    assert "| 123.4; 1 |" in figures.PAGE.read_text()
-    assert "| you run `haop promote`: 123 s, 1 row lost (at most" in figures.FRONT_PAGE.read_text()
+    expected["survival"]["memory"]["two"] = [1234.4]
+    figures.record("survival", "two", {"memory": 1234.4})
+    assert "| 1234 MiB |" in figures.PAGE.read_text()
+    assert "| 1234 MiB; " in figures.FRONT_PAGE.read_text()
     assert json.loads(figures.FIGURES.read_text()) == expected
 
 

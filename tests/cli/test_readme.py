@@ -40,6 +40,11 @@ def tutorial() -> list[str]:
     return commands_in((ROOT / "docs" / "getting-started.md").read_text(), "console")
 
 
+def without_web(commands: list[str]) -> list[str]:
+    """Both pages tell a reader without Docker to leave out `--web` and `curl`."""
+    return [each.removesuffix(" --web") for each in commands if not each.startswith("curl ")]
+
+
 def merged(first: list[str], second: list[str]) -> list[str]:
     """The commands of both in their order, and those that they share only once: one cluster serves both."""
     steps = SequenceMatcher(a=first, b=second).get_opcodes()
@@ -56,7 +61,8 @@ def test_the_tour_runs_as_printed_and_leaves_nothing_running(folder: Path, runti
         text = "a stack named shop is on this machine already, and the README's has that name"
         (pytest.fail if "compose" in REQUIRED else pytest.skip)(text)
     with removed_afterwards(folder, environment):
-        screens = run_all(merged(tour(), tutorial()), folder, environment)
+        commands = merged(tour(), tutorial())
+        screens = run_all(without_web(commands) if runtime == "local" else commands, folder, environment)
         assert_tour(screens, folder, runtime)
         assert_tutorial(screens, folder)
 
@@ -79,8 +85,13 @@ def assert_tour(screens: Screens, folder: Path, runtime: str) -> None:
     for text in ("PASSED kill db1 → db2", "writes failed for", "acknowledged writes lost"):
         assert text in drill
     assert "drill failover kill db1 done" in printed_by(screens, "haop logs")[0]
-    assert re.search(r"stopped (redis, endpoint-replica, endpoint, )?db2, db1", printed_by(screens, "haop down")[0])
+    assert re.search(
+        r"stopped (web, redis, endpoint-replica, endpoint, )?db2, db1", printed_by(screens, "haop down")[0]
+    )
     assert load(folder / "shop").spec.runtime == runtime
+    answers = printed_by(screens, "curl ")
+    assert bool(answers) == (runtime == "compose")
+    assert all(f"\n{answer}\n" in (ROOT / "README.md").read_text() for answer in answers), answers
     assert not support.processes_in(folder)
     assert runtime == "local" or not containers_of("shop")
 
@@ -113,7 +124,7 @@ def run_all(
     screens = []
     for command in commands:
         shown = terminal.run(command, folder, environment, answers=answers)
-        if not command.startswith("haop logs"):  # a logged statement keeps its own lines
+        if not command.startswith(("haop logs", "curl")):  # a logged statement keeps its own lines
             terminal.assert_fits(shown)
         screens.append((command, " ".join(shown.split())))
         if command.startswith("cd "):

@@ -15,6 +15,8 @@ from tests.conftest import require_compose
 from tests.steps.protect.stack import Stack
 
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()
+README = (ROOT / "README.md").read_text().partition("## Undo a mistake")[2].partition("\n## ")[0]
+SCREEN = re.compile(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)")  # a command, and what it prints
 ANSWERS = {"[y/N]": "y", "[Y/n]": "y", "Address for alerts": ""}
 # The reader copies this command from the previous screen.
 COPIED = "haop undo"
@@ -41,6 +43,7 @@ def test_tutorial_undoes_a_mistake_and_survives_the_machine(folder):
         assert not missing(shown, screen), f"{command}\n{screen}"
         if command.startswith("haop"):
             terminal.assert_fits(screen)
+    assert_readme_shows(screens)
 
 
 @pytest.mark.quick
@@ -57,6 +60,16 @@ def test_screen_must_have_the_shown_lines_in_their_order(screen, expected):
     assert missing("long line at 14:02:11, 900 kB\n...\nlast\n", screen) == expected
 
 
+def assert_readme_shows(screens):
+    """The README has a part of the tutorial, without the offsite store."""
+    shown_by_readme = SCREEN.findall(README)
+    assert len(shown_by_readme) > 4
+    for printed, shown in shown_by_readme:
+        beginning = COPIED if printed.startswith(COPIED) else printed
+        screen = next(screen for command, _, screen in screens if command.startswith(beginning))
+        assert not missing(shown, screen), f"{printed}\n{screen}"
+
+
 def assert_first_screen(screen):
     """haop speaks before it asks, the plan leaves room on 24 lines, and no step is printed as done twice."""
     assert screen.startswith("found PostgreSQL 18 in bookshop-db-1")
@@ -71,7 +84,7 @@ def run(folder, key):
     """Return each command, with the screen that the page shows and the real screen."""
     assert re.findall(r"export (\w+)=", block("sh")) == [*key]
     environment, screens, screen = environment_with(Path(sys.executable).parent, "compose"), [], ""
-    for printed, shown in re.findall(r"(?m)^\$ (.*)\n((?:(?!\$ |```).*\n)*)", PAGE):
+    for printed, shown in SCREEN.findall(PAGE):
         command = printed.replace("my-backups", BUCKET)
         if command.startswith(COPIED):
             command = re.search(rf"{COPIED} \S+", screen)[0]
