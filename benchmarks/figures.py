@@ -66,7 +66,7 @@ _STEPS = {
     "three": (
         "4. `move`",
         "The cluster also replaces a lost machine by itself.",
-        "It loses the same, or nothing with [strict synchronous commits](docs/concepts.md#what-synchronous-costs).",
+        "It loses the same, or nothing with [strict synchronous commits](docs/guarantees.md#what-synchronous-costs).",
         "; three machines",
     ),
 }

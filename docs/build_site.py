@@ -50,7 +50,7 @@ def main() -> int | str:
 def navigation() -> list[dict[str, Any]]:
     """The five parts, then the translated ones."""
     sources = json.loads((DOCS / "es" / "sources.json").read_text(encoding="utf-8"))
-    spanish = {source["english"]: f"es/{name}" for name, source in sources.items()}
+    spanish = {source["english"].replace("..", OUTSIDE): f"es/{name}" for name, source in sources.items()}
     parts = [{title: [spanish[page] for page in PARTS[part] if page in spanish]} for part, title in TRANSLATED.items()]
     return [*SETTINGS["nav"], {"En español": parts}]
 

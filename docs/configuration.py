@@ -40,9 +40,26 @@ A project has two files that you edit: `haop.toml` describes the cluster, and [`
 change of either, run `haop up`. haop refuses an unknown key or an invalid value in `haop.toml`, and names the key.
 It also refuses either file if it is larger than 64 MiB, and tables or lists that are nested more than 100 deep.
 
-A default is what applies when the key is missing; `haop init` writes other values for some keys. The
-[cheat sheet](cheat-sheet.md#values) shows how to write durations, sizes and times of day.
-"""
+A default is what applies when the key is missing; `haop init` writes other values for some keys.
+
+## Values
+
+`haop.toml` and all options read values in the same way.
+
+| kind | examples | rules |
+|---|---|---|
+| duration | `500ms`, `90s`, `1h30m`, `30 days`, `4w`, `6mo`, `1y` | a month has 31 days, a year 366. `m` is minutes; `backup.keep` needs `min` or `mo` |
+| size | `512kB`, `10 MB`, `10mb`, `1.5G` | a unit is 1024 of the one before |
+| time of day | `3:00`, `15:30`, `3pm` | `backup.times` is in UTC |
+| moment | `2026-01-31 14:00`, `yesterday 14:00`, `14:00`, `10 minutes ago`, `2026-01-31 13:00:00.123 UTC`, the name of a backup | `14:00` is the last such time; a day alone is its start. `--since`, `--until` and `--older` need no `ago` |
+| zone of a moment | `UTC`, `+01:00`, `CET`, `Europe/Madrid` | default: this machine's |
+| choice, number | `"Sync"`, `"18"`, `"true"` | any case; quotes are optional for numbers, true and false |
+| path | `~/backups` | `~` is your home folder; not for a folder on another host |
+| PostgreSQL setting | `pg_stat_statements.track = "all"`, `work_mem = "10 mb"` | a name with dots needs no quotes |
+
+haop prints a moment to standard error, with its zone, before it acts. It refuses what has two meanings, and says why:
+`01/02/2026`, `IST`, a time in the hour that occurs twice in autumn.
+"""  # noqa: E501 - a row of a table is one line
 ENV_HEAD = """
 ## .env
 
@@ -115,7 +132,7 @@ DERIVED = {
     "etcd.hosts": "the largest odd number of the hosts",
     "patroni.allow": "every address",
     "compose.image": "`postgres:MAJOR`",
-    "local.bindir": "[detected](runtimes.md#versions-of-postgresql)",
+    "local.bindir": "[detected](server.md#without-docker)",
     "local.user": "the user who called sudo, else `postgres`, else `nobody`",
     "web.command": "the image's command",
     "web.listens_on": "`port`",

@@ -59,7 +59,7 @@ LIMITS = """\
 | what | why | instead |
 |---|---|---|"""
 FOOT = """
-[Where the nodes run](runtimes.md) describes processes and Compose in detail.
+[Where the nodes run](server.md#without-docker) describes processes and Compose in detail.
 """
 
 _LATER = "once promoted"
@@ -114,8 +114,10 @@ def rows() -> Iterator[tuple[str, ...]]:
     yield _keys("Commits wait while no standby is left: `sync_strict`", cluster=_STRICT)
     yield _keys("Fast failover of a silent host: `patroni.fast_failover`", "patroni.fast_failover = true", _STRICT)
     yield _keys("The guard as a service: `guard.service`", "guard.service = true", sidecar="guard")
-    yield _keys("[One address](endpoint.md) for the primary: `[endpoint]`", "endpoint = {}", sidecar="endpoint")
-    yield _keys("[PgBouncer](pooler.md): `[pooler]`", "pooler = {}", sidecar="pooler")
+    yield _keys(
+        "[One address](connect.md#the-endpoint) for the primary: `[endpoint]`", "endpoint = {}", sidecar="endpoint"
+    )
+    yield _keys("[PgBouncer](connect.md#pgbouncer): `[pooler]`", "pooler = {}", sidecar="pooler")
     yield _keys("[Backups](backups.md) and [restores](restore.md): `[backup]`", _BACKUP, sidecar="backup")
     yield _keys("An offsite copy: `[offsite]`", f'{_BACKUP}offsite.store = "s3://backups"', sidecar="offsite")
     yield (
@@ -137,7 +139,9 @@ def rows() -> Iterator[tuple[str, ...]]:
         "Further mounts and networks: `compose.volumes`", 'compose.volumes = ["/a:/a"]', follower="yes", is_yours=True
     )
     yield _keys(
-        "[Logical replication](logical-replication.md)", 'postgres.parameters.wal_level = "logical"', is_yours=True
+        "[Logical replication](connect.md#logical-replication)",
+        'postgres.parameters.wal_level = "logical"',
+        is_yours=True,
     )
     yield _keys("Can have a follower: `[follow]`", "follow = {}", follower=_LATER)
     yield (

@@ -1,4 +1,4 @@
-"""Generates docs/records.md from the declarations in haop/core/state/records/ and in each feature's records.py.
+"""Generates haop/core/state/README.md from the declarations in its records/, and in each feature's records.py.
 
 Run it after a change there: .venv/bin/python docs/records.py
 """
@@ -9,17 +9,17 @@ from pathlib import Path
 from haop.core.state import declarations
 from haop.core.state.record import Deleted, Entry, Kind, Location
 
-PAGE = Path(__file__).with_name("records.md")
+PAGE = Path(__file__).parents[1] / "haop" / "core" / "state" / "README.md"
 
 HEAD = """\
 # Stored files
 
 <!-- Written by docs/records.py. Do not edit: change the declarations, then run it again. -->
 
-haop keeps its files in `.haop/` and in a cluster's [state directory](applied.md#where-the-files-are). This page
-lists the files that stay until you delete them, that `.haop/` links to, or that are *secret*, which means that only
-their owner can read them. The other files are locks and working state, which
-[the source declares](architecture.md#stored-state).
+haop keeps its files in `.haop/` and in a cluster's [state directory](../../../docs/server.md#where-the-files-are).
+This page lists the files that stay until you delete them, that `.haop/` links to, or that are *secret*, which means
+that only their owner can read them. The other files are locks and working state, which
+[the source declares](../../../ARCHITECTURE.md#stored-state).
 
 Do not edit these files, and delete one only if a message of haop asks for that. A *volatile* file is not flushed to the
 disk, so a power cut can lose its last change. A name that ends in `.new` is the temporary file of a write, or reserves
@@ -30,7 +30,8 @@ SECTIONS = {
         "## In the state directory\n\n"
         "A cluster without a state directory has these files in `.haop/`. A volume mirrors the state directory,\n"
         "except for locks and sockets. `haop down --volumes` and `haop adopt --undo` delete the state directory, and\n"
-        "move the records that remain back to `.haop/`."
+        "move the records that remain back to `.haop/`. After the undo, the empty file `CLUSTER_ID.undone` keeps a\n"
+        "restored project folder from reviving the adoption."
     ),
     Location.BOTH: "## In both\n\nhaop reads the file in the state directory, and keeps a copy in `.haop/`.",
 }

@@ -3,7 +3,7 @@
 The pages of Start, Tasks and Emergencies have a translation.
 
 After you have updated one: .venv/bin/python docs/translations.py docs/es/PAGE.md
-For a new one, name its English page: .venv/bin/python docs/translations.py docs/es/PAGE.md=english.md
+For a new one, name its English page from docs/: .venv/bin/python docs/translations.py docs/es/PAGE.md=english.md
 """
 
 import hashlib
@@ -23,7 +23,7 @@ def main(pages: list[str]) -> int | str:
     for page in pages:
         path, _, english = page.partition("=")
         name = Path(path).name
-        english = Path(english).name or sources.get(name, {}).get("english", "")
+        english = english or sources.get(name, {}).get("english", "")
         if not ((SOURCES.parent / name).is_file() and (DOCS / english).is_file()):
             return f"{page}: expected a page of docs/es; a new one with its English page, as PAGE.md=english.md"
         sources[name] = {"english": english, "sha256": digest((DOCS / english).read_text(encoding="utf-8"))}

@@ -31,9 +31,12 @@ pytestmark = pytest.mark.quick
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 # Pages about the source code: each path in them exists in the checkout, except those of a project or of .venv.
-SOURCE_PAGES = [DOCS / "architecture.md", ROOT / "CONTRIBUTING.md"]
+SOURCE_PAGES = [ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md"]
 ELSEWHERE = ("haop.toml", "stack/", ".haop/", ".venv/")
-PAGES = [*sorted(ROOT.glob("*.md")), figures.PAGE, *sorted(DOCS.rglob("*.md"))]
+BESIDE_CODE = [
+    ROOT / folder / "README.md" for folder in ("compose", "haop-django", "haop/core/state", "tests/upstream")
+]
+PAGES = [*sorted(ROOT.glob("*.md")), figures.PAGE, *BESIDE_CODE, *sorted(DOCS.rglob("*.md"))]
 IDS = [str(page.relative_to(ROOT)) for page in PAGES]
 
 # The note of a restore in a timeline's history file begins like the command.
@@ -120,7 +123,9 @@ def test_the_navigation_has_every_page_once() -> None:
 def test_start_tasks_and_emergencies_are_translated_and_nothing_else() -> None:
     site = tool("build_site")
     english = [page for part in site["TRANSLATED"] for page in site["PARTS"][part]]
-    assert sorted(source["english"] for source in TRANSLATIONS.values()) == sorted(english)
+    assert sorted(source["english"].replace("..", site["OUTSIDE"]) for source in TRANSLATIONS.values()) == sorted(
+        english
+    )
     assert sorted(TRANSLATIONS) == sorted(page.name for page in (DOCS / "es").glob("*.md"))
 
 
@@ -132,7 +137,20 @@ def tool(name: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("page", PAGES, ids=IDS)
 def test_every_command_in_a_page_exists_with_its_options(page: Path) -> None:
-    text = page.read_text()
+    assert_commands_exist(page.read_text())
+
+
+def test_every_command_of_haop_explain_exists_with_its_options() -> None:
+    assert_commands_exist("\n\n".join(each.markdown for each in explanations()))
+
+
+def test_every_code_that_a_page_gives_to_haop_explain_exists() -> None:
+    codes = {code for page in PAGES for code in re.findall(r"`haop\s+explain\s+([a-z_-]+)`", page.read_text())}
+    assert len(codes) > 20, "it does find them"
+    assert not codes - {each.code for each in explanations()}
+
+
+def assert_commands_exist(text: str) -> None:
     wrong = [f"{line}: {why}" for line in in_blocks(text) if (why := usage_error(line))]
     wrong += [f"{span}: {why}" for span in in_spans(text) if (why := usage_error(as_command(span), mention=True))]
     assert not wrong, "\n".join(wrong)
@@ -262,7 +280,7 @@ def test_unknown_path_or_name_is_detected(text: str) -> None:
 
 
 def test_architecture_page_draws_the_layers_that_the_linter_checks() -> None:
-    drawing = (DOCS / "architecture.md").read_text().split("## Layers")[1].split("```")[1]
+    drawing = (ROOT / "ARCHITECTURE.md").read_text().split("## Layers")[1].split("```")[1]
     lines = [re.split("  +", line) for line in drawing.splitlines()[1:] if line]
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     layers = {each["containers"][0]: " > ".join(each["layers"]) for each in contracts if "containers" in each}

@@ -1,4 +1,4 @@
-"""The first year of a Miniflux stack with haop, by the manual: docs/adopt.md, backups.md, monitoring.md, guard.md."""
+"""The first year of a Miniflux stack with haop, by the manual: docs/adopt.md, backups.md, monitoring.md, server.md."""
 
 import re
 from datetime import datetime

@@ -183,6 +183,9 @@ def dsn(
     By default it is for the application's database and its owner. Without --show-password, most drivers read the
     password from PGPASSWORD or the file in PGPASSFILE (Django: from DATABASE_PASSWORD).
 
+    A standby that replays an ALTER TABLE, a DROP or a TRUNCATE cancels a dump after 10 seconds, with "conflict with
+    recovery". Run the dump again, or on the primary by leaving out --read.
+
     \b
     Examples:
       haop dsn --format jdbc --from network

@@ -139,6 +139,7 @@ def promote(
     If that machine answers, it stops, no commit is lost, and it becomes the follower. If it does not, haop shows what
     this machine has; it then needs --accept-loss, and asks whether the other machine is off, also with --yes. If the
     two cannot reach each other, both can take writes. The application is served first; standby and backups follow.
+    More: haop explain hand-over, and haop explain promotion.
 
     \b
     Exit codes: 0 done, 1 failed (repeat it), 2 refused, 3 done, but commits may be lost, or an image is stale.

@@ -94,7 +94,10 @@ def pause(
 ) -> None:
     """Pause automatic failover.
 
-    While it is paused, the guard fences and promotes no node.
+    While it is paused, the guard fences and promotes no node. Pause it before you do anything to the primary that it
+    could mistake for a failure; haop's own commands need no pause. The pause outlasts a stop and a start by Docker, and
+    ends with haop guard resume or haop down --volumes. Without --for it also ends with haop down, a major upgrade or a
+    move.
 
     \b
     Examples:

@@ -56,8 +56,8 @@ def move(
     cluster is promoted with all of its data. The old one is kept. An adopted application keeps its service and its
     settings; other applications need the new addresses.
 
-    The new project gets this one's configuration, with backups and alerts. Each difference is printed
-    before writes stop.
+    The new project gets this one's configuration, with backups and alerts. Each difference is printed before writes
+    stop. More: haop explain move.
 
     \b
     Exit codes: 0 done, 1 failed (the message says what is running), 2 refused, 4 no primary.

@@ -48,6 +48,9 @@ def switchover(
     writes fail for about as long as the shutdown takes; those of a pooler only wait. If the standby cannot take over,
     the old primary is started as primary again.
 
+    While clients still work, the standby loads the primary's cached pages, with pg_buffercache and pg_prewarm. haop
+    skips that with --force, and below 64 MB of data or shared buffers.
+
     \b
     Exit codes: 0 done; 1 failed (the old primary is primary again); 2 refused, or blocked by a transaction or a
     standby that does not catch up; 4 the cluster is not healthy enough.

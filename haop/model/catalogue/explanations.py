@@ -1,6 +1,7 @@
 """The entries of the catalogue as Markdown and as plain text, for `haop explain`."""
 
 import difflib
+import posixpath
 import re
 import textwrap
 from collections.abc import Iterator, Mapping
@@ -107,8 +108,9 @@ def note_text(note: catalogue.Remark) -> str:
     return ("14 and older: " if note.only == "dump" else "") + " ".join(note.meaning.split())
 
 
-def _cells(row: str) -> list[str]:
-    return row.strip("| ").split(" | ")
+def _row(row: str) -> str:
+    """Return the row of a table as one line. A cell that is a whole sentence needs no colon after it."""
+    return re.sub(r"(?<=\.) \| ", " ", row.strip("| ")).replace(" | ", ": ")
 
 
 def _lines(markdown: str, page: str, width: int) -> Iterator[str]:
@@ -119,7 +121,7 @@ def _lines(markdown: str, page: str, width: int) -> Iterator[str]:
         for count, paragraph in enumerate(re.split(r"\n\n+", part.strip())):
             yield from [""] if count else []
             if paragraph.startswith("|"):
-                items = [f"- {': '.join(_cells(row))}" for row in paragraph.splitlines()[2:]]
+                items = [f"- {_row(row)}" for row in paragraph.splitlines()[2:]]
             else:
                 items = re.split(r"\n(?=- |\d+\. )", paragraph)
             for item in items:
@@ -134,7 +136,7 @@ def _plain(markdown: str, page: str) -> str:
         if "://" in target:
             return target
         if not target.startswith("#") or page != FINDINGS_PAGE:
-            return f"{words} (docs/{page if target.startswith('#') else ''}{target})"
+            return f"{words} ({posixpath.normpath('docs/' + (page if target.startswith('#') else '') + target)})"
         command = f"`haop explain {target[1:]}`"
         return command if words == target[1:] else f"{words} ({command})"
 

@@ -1,4 +1,4 @@
-"""Real drivers connect with the output of `haop dsn`; docs/drivers.md has the results."""
+"""Real drivers connect with the output of `haop dsn`; docs/connect.md has the results."""
 
 import re
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from tests.addons.drivers.programs import DRIVERS, READ, Client, Driver, client,
 from tests.addons.pooler.support import pooler_table
 from tests.conftest import MAJORS, Haop, require
 
-PAGE = Path(__file__).parents[3] / "docs" / "drivers.md"
+PAGE = Path(__file__).parents[3] / "docs" / "connect.md"
 # Special in a URL, in libpq's strings, in a shell, in YAML or in ERB.
 PASSWORD = "p@ss/w%rd+ &=?#'x<%:$"
 REPEATS = 8  # psycopg and JDBC prepare a statement after its fifth use
@@ -66,7 +66,7 @@ def errors(clients: Clients) -> dict[str, list[str]]:
 
 
 def table(reads_from_standby: dict[tuple[Driver, str], bool]) -> str:
-    """The table of docs/drivers.md; that page explains the footnote numbers."""
+    """The table of docs/connect.md; that page explains the footnote numbers."""
 
     def cell(driver: Driver, route: str) -> str:
         if (driver, route) not in reads_from_standby:
@@ -101,7 +101,7 @@ def test_each_format_reads_and_writes_after_a_switchover_as_the_manual_says(haop
         assert (errors(writers), nodes) == ({}, {"db2"})
         assert not lost(shop, [*writers.values()])
     expected = table(reads_from_standby)
-    assert f"\n\n{expected}\n" in PAGE.read_text(), f"docs/drivers.md must have:\n{expected}"
+    assert f"\n\n{expected}\n" in PAGE.read_text(), f"docs/connect.md must have:\n{expected}"
 
 
 @pytest.mark.parametrize("shop", MAJORS[:1], ids=["tls"], indirect=True)

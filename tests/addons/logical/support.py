@@ -135,9 +135,7 @@ def subscription(cluster, folder):
                 source = make_conninfo(conninfo(cluster), password=cluster.secrets.postgres_password)
                 connection.execute("CREATE TABLE feed (id int PRIMARY KEY, mark text)")
                 connection.execute(sql.SQL("CREATE SUBSCRIPTION sub CONNECTION {} PUBLICATION feed").format(source))
-                copied = (
-                    "SELECT 1 FROM pg_subscription_rel WHERE srsubstate = 'r'"  # docs/logical-replication.md, Limits
-                )
+                copied = "SELECT 1 FROM pg_subscription_rel WHERE srsubstate = 'r'"  # docs/connect.md
                 eventually(lambda: connection.execute(copied).fetchone(), "the first copy of the table")
                 yield lambda: {number for (number,) in connection.execute("SELECT id FROM feed")}
         finally:
