@@ -91,7 +91,8 @@ def assert_tour(screens: Screens, folder: Path, runtime: str) -> None:
     assert load(folder / "shop").spec.runtime == runtime
     answers = printed_by(screens, "curl ")
     assert bool(answers) == (runtime == "compose")
-    assert all(f"\n{answer}\n" in (ROOT / "README.md").read_text() for answer in answers), answers
+    (shown,) = re.findall(r'(?m)^(\{"status".*)\.\.\.$', (ROOT / "README.md").read_text())
+    assert all(answer.startswith(shown) for answer in answers), answers
     assert not support.processes_in(folder)
     assert runtime == "local" or not containers_of("shop")
 

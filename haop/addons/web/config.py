@@ -77,6 +77,10 @@ class Web(Sidecar):
         return made
 
     @property
+    def is_demo(self) -> bool:
+        return not (self.image or self.build)
+
+    @property
     def programs(self) -> Mapping[str, str | None]:
         return {"image": self.image, "build": self.build, "command": " ".join(self.command)}
 
@@ -117,7 +121,7 @@ class Web(Sidecar):
             environment[f"{variable}_FILE"] = f"{_RUN}/{path}"
             files[PurePosixPath(path)] = f"{scheme}://{user}:{quote(password, safe='')}@{rest}"
         build = posixpath.join("..", self.build) if self.build else "./web"
-        demo = {} if self.image or self.build else _demo()
+        demo = _demo() if self.is_demo else {}
         return Service(
             name=self.name,
             image=built_image_tag("haop-demo", *demo.values()) if demo else self.image,

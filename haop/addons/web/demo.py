@@ -109,7 +109,7 @@ def requesting_pages(site: Site) -> Iterator[Pages]:
     def read() -> None:
         while not stop.wait(_PACE_SECONDS):
             started = time.monotonic()
-            problem = _problem(site, _LIST)
+            problem = _problem(site.port, _LIST)
             pages.slowest_seconds = max(pages.slowest_seconds, time.monotonic() - started)
             pages.requested += 1
             if problem:
@@ -133,6 +133,11 @@ def stop_site(site: Site) -> None:
     except DeadlineExceeded:
         pids.send_signal(site.pid, site.process, signal.SIGKILL)  # its workers then exit by themselves
         _await_exit(site)
+
+
+def is_live(port: int) -> bool:
+    """Return whether the application answers at this port of the machine, with or without its databases."""
+    return _problem(port, _LIVE) is None
 
 
 def _await_exit(site: Site) -> None:
@@ -160,12 +165,12 @@ def _environment(cluster: Cluster) -> Mapping[str, str]:
 def _answers(site: Site) -> bool:
     if not pids.is_running(site.pid, site.process):
         raise HaopError(f"the application ended at startup: {_log_tail(site.log)}")
-    return _problem(site, _LIVE) is None
+    return is_live(site.port)
 
 
-def _problem(site: Site, path: str) -> str | None:
+def _problem(port: int, path: str) -> str | None:
     """Why the page could not be read; None if it could. Uses no proxy."""
-    connection = http.client.HTTPConnection(_HOST, site.port, timeout=_ANSWER_SECONDS)
+    connection = http.client.HTTPConnection(_HOST, port, timeout=_ANSWER_SECONDS)
     try:
         connection.request("GET", path)
         answer = connection.getresponse()
