@@ -37,7 +37,7 @@ FETCHED_BACKUPS = Entry(
 )
 TABLE_RESTORES = Entry(
     "restores",
-    about="The SQL files that move restored tables back, or that undo changes of rows.",
+    about="The SQL files that move restored tables back, or that undo changes of rows; the OIDs of restored tables.",
     kind=Kind.TREE,
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,

@@ -35,6 +35,7 @@ class UndoRequest(_Request):
     tables: Sequence[tuple[str, str]] = ()  # schema and name; none: all that the commits changed
     database: str | None = None  # None: that of the commits
     with_other_commits: bool = False
+    only_deletes: bool = False
     applies: bool = True  # else the restore ends with the SQL file
     skips_conflicts: bool = False
 

@@ -316,25 +316,19 @@ def test_undo_by_haop_is_labelled_and_parts_the_mistakes_around_it(archive, chan
     assert [each["repair"] for each in json.loads(changes("--json").out)["changes"]] == [False, True, False]
 
 
-def loop_of_deletes(count):
-    return [replace(each, kind=Kind.DELETED) for each in single_rows(count)]
+def test_entry_of_one_table_names_the_other_tables_of_its_commit(archive, changes):
+    beside = replace(DELETE, table=("public", "payments"), oid=16500, rows=32)
+    archive.changes = [replace(DELETE, rows=1, beside=[beside])]
+    out = changes("--table", "customers").out
+    assert ("deleted 1 row of public.customers" in out, "deleted 32 rows of public.payments" in out) == (True, True)
+    (entry,) = json.loads(changes("--table", "customers", "--json").out)["changes"]
+    assert entry["beside"] == [{"kind": "deleted", "schema": "public", "table": "payments", "oid": 16500, "rows": 32}]
 
 
-def test_loop_of_small_deletes_is_one_entry_of_its_table(archive, changes, choose):
-    archive.changes = loop_of_deletes(200)
-    out = changes("--table", "orders").out
-    assert "deleted 200 rows of public.orders" in out
-    assert commands(out) == ["undo 0/8000000..0/80000C7"]
-    assert "deleted 200 rows" in choose(answer="1\n").err
-    assert archive.restores == [(archive.changes[0].commit, "shop", [DROP.table])]
-
-
-@pytest.mark.parametrize("other", [{"kind": Kind.UPDATED}, {"rows": 500}])
-def test_loop_ends_at_another_change_and_needs_eight_commits(archive, changes, other):
-    archive.changes = loop_of_deletes(16)
-    archive.changes[8] = replace(archive.changes[8], **other)
-    singles = [f"undo {each.commit}" for each in archive.changes[8:]]
-    assert commands(changes("--table", "orders").out) == ["undo 0/8000000..0/8000007", *singles]
+def test_dropped_schema_gets_the_command_for_the_schema(archive, changes):
+    archive.changes = [replace(DROP, table=("Sales", name), oid=ord(name), is_with_schema=True) for name in "ab"]
+    archive.changes.append(DROP)
+    assert commands(changes().out) == ["""restore table public.orders --schema '"Sales"' --before 0/7A3F120"""]
 
 
 def test_many_single_rows_share_one_command_without_a_commit(archive, changes):
@@ -457,6 +451,7 @@ def test_json_has_every_change(archive, changes):
         "commit": "0/7A3F120@1", "lsn": "0/7A3F120", "timeline": 1, "time": DROP.time.isoformat(), "kind": "dropped",
         "database": "shop", "database_oid": 16384, "schema": 'a"', "table": "b\n", "earlier_name": None, "oid": 16390,
         "filenode": None, "rows": None, "undone": True, "part": None, "columns": None, "repair": False,
+            "beside": [],
     }  # fmt: skip
 
 

@@ -24,12 +24,10 @@ from haop.backup.changes.model import (
     Transaction,
     by_commit,
 )
-from haop.backup.changes.shortlist import is_small
 from haop.backup.commit import Commit
 
 DEFINITION_PAUSE = timedelta(seconds=5)
 _ROW_PAUSE = timedelta(seconds=2)
-_LOOP_PAUSE = timedelta(seconds=1)
 _FRAMEWORK_PAUSE = timedelta(seconds=15)  # a framework computes its models between two commits
 _JOB = timedelta(minutes=1)  # a burst that repeats itself for longer must not take in the mistakes of that time
 _ROUTINE_COMMITS = 8
@@ -144,8 +142,8 @@ class WholeBursts:
 class Entries:
     """The bursts among some changes, the oldest first. After the iteration, `routines` has the commits left out.
 
-    With `each_write`, a commit that only wrote rows is an entry of its own, unless it is one of a loop of deletes. A
-    commit that is part of one of the `whole` bursts stands for that burst. No entry includes or spans a repair by haop.
+    With `each_write`, a commit that only wrote rows is an entry of its own. A commit that is part of one of the `whole`
+    bursts stands for that burst. No entry includes or spans a repair by haop.
     """
 
     def __init__(self, changes: Iterable[Change], *, each_write: bool, whole: WholeBursts | None = None) -> None:
@@ -153,9 +151,6 @@ class Entries:
         self.routines: dict[_Work, Routine] = {}
 
     def __iter__(self) -> Iterator[Burst]:
-        return _with_loops(self._bursts()) if self._each_write else self._bursts()
-
-    def _bursts(self) -> Iterator[Burst]:
         waiting: deque[Burst] = deque()
         growing: list[Burst] = []
         shown: set[Burst] = set()
@@ -170,7 +165,7 @@ class Entries:
                     shown.add(whole)
                     waiting.append(whole)
             elif self._each_write and not _is_structural(transaction):
-                waiting.append(Burst(transaction))
+                waiting.append(Burst(_with_other_tables(transaction)))
             elif burst := next((each for each in growing if each.is_continued_by(transaction)), None):
                 burst.spans_routine |= self._has_routine_after(burst.last)
                 burst.add(transaction)
@@ -207,33 +202,9 @@ def main_write(transaction: Transaction) -> Kind | None:
     return None if _is_structural(transaction) else _largest(transaction).kind
 
 
-def _with_loops(entries: Iterable[Burst]) -> Iterator[Burst]:
-    """Join many small deletes that follow each other closely and without another entry, as an ORM's loop makes them."""
-    run: list[Burst] = []  # the single commits so far, or the one entry that has joined them
-    for entry in entries:
-        is_step = _is_small_delete(entry)
-        if run and not (is_step and _is_next_step(run[-1], entry.first)):
-            yield from run
-            run = []
-        if not is_step:
-            yield entry
-            continue
-        run.append(entry)
-        if run[0].commits + len(run) > _ROUTINE_COMMITS:
-            for each in run[1:]:
-                run[0].add(each.first)
-            del run[1:]
-    yield from run
-
-
-def _is_small_delete(entry: Burst) -> bool:
-    only = entry.first
-    is_delete = entry.commits == 1 and main_write(only) is Kind.DELETED
-    return is_delete and not only.is_repair and all(map(is_small, only.changes))
-
-
-def _is_next_step(loop: Burst, transaction: Transaction) -> bool:
-    return transaction.time - loop.last.time <= _LOOP_PAUSE and loop.is_continued_by(transaction)
+def _with_other_tables(transaction: Transaction) -> Transaction:
+    beside = transaction.changes[0].beside
+    return replace(transaction, changes=[*transaction.changes, *beside]) if beside else transaction
 
 
 def _is_bookkeeping(transaction: Transaction) -> bool:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from haop.backup.changes import timescale
 from haop.backup.changes.effects import Effects
 from haop.backup.changes.model import Change, Kind
+from haop.backup.changes.names import SystemCatalog
 from haop.backup.changes.subjects import Location, Subjects
 from haop.backup.changes.tables import UNKNOWN
 
@@ -45,7 +46,10 @@ def _changed_tables(subjects: Subjects, effects: Effects, location: Location) ->
     for listed in dict.fromkeys(filter(None, found)):
         if subject := subjects.subject(effects.database, listed.oid, effects.position):
             columns = tables.columns(effects, listed.oid) if listed.kind is Kind.COLUMNS_CHANGED else None
-            yield replace(subject.change(listed.kind, location, effects.time), columns=columns)
+            entry = subjects.catalogs[effects.database].named(SystemCatalog.CLASS, listed.oid, effects.position)
+            is_with_schema = bool(entry and entry.schema in {row.oid for row in effects.dropped_schemas})
+            change = subject.change(listed.kind, location, effects.time)
+            yield replace(change, columns=columns, is_with_schema=is_with_schema)
 
 
 def _listed_as(

@@ -42,6 +42,7 @@ class Effects:
     parts: list[Part] = field(default_factory=list)  # dropped
     dropped_tables: int = 0  # counted by their types, without those that the WAL has created
     created_tables: int = 0
+    dropped_schemas: list[Row] = field(default_factory=list)
     dropped_database: int | None = None
     is_unexplained: bool = False  # files were removed, but the file of pg_class is unknown
     is_repair: bool = False  # haop's file of an undo or a move back has run
@@ -253,6 +254,8 @@ class Interpreter:
         if record.catalog != SystemCatalog.ATTRIBUTE:
             if record.action == "update":
                 self._catalog.mark_uncertain(record.catalog, self._effects.position, row, None)
+            elif (record.catalog, record.action) == (SystemCatalog.NAMESPACE, "delete"):
+                self._effects.dropped_schemas.append(row)
         elif record.action == "delete":
             self._deleted_columns.append(row)
         elif record.action != "insert":

@@ -14,6 +14,8 @@ MANY_ROWS = 1000  # of one table, in one transaction
 FEW_ROWS = 10
 
 TableName = tuple[str, str]  # schema and name
+LARGE_OBJECTS = ("pg_catalog", "pg_largeobject_metadata")  # lo_unlink deletes one of its rows
+LARGE_OBJECTS_OID = 2995
 
 
 class Kind(StrEnum):
@@ -55,6 +57,7 @@ class Query:
     database: str | None = None  # None: all
     tables: Sequence[TableName] = ()  # only the tables that have or had these names, with every delete and update
     commits: tuple[Commit, Commit] | None = None  # the first and the last; with every change of every table
+    has_all_writes: bool = False  # also the commits that deleted or updated only a few rows
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,6 +81,8 @@ class Change:
     is_minor: bool = False  # only a query for a range of commits finds it
     undone: bool = False  # by a restore of the whole cluster
     is_repair: bool = False  # made by haop's file of an undo or a move back
+    is_with_schema: bool = False  # the commit has dropped the table's schema, too
+    beside: Sequence["Change"] = ()  # in a query for some tables: the other rows that the commit has written
 
 
 @dataclass(frozen=True, slots=True)

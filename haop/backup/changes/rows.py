@@ -1,19 +1,20 @@
 """Adds up the rows of each commit by table, and decides which commits may have been mistakes.
 
 A commit is listed if it deletes or updates many rows of a table, changes a definition, or is a framework's
-bookkeeping. It then appears with all its tables, because a foreign key may have cascaded from a few rows.
+bookkeeping. It then appears with all its tables, because a foreign key may have cascaded from a few rows. A query
+for some tables gets the others in `Change.beside`.
 """
 
 import math
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import chain
 
 from haop.backup.changes import frameworks, timescale
-from haop.backup.changes.model import FEW_ROWS, MANY_ROWS, Change, Kind
+from haop.backup.changes.model import FEW_ROWS, LARGE_OBJECTS, LARGE_OBJECTS_OID, MANY_ROWS, Change, Kind
 from haop.backup.changes.names import SHARED, SystemCatalog
 from haop.backup.changes.row_counts import CountedCommit, FileAction, RowAction
 from haop.backup.changes.subjects import Locate, Subject, Subjects
@@ -35,6 +36,7 @@ class _Rule:
     subject: Subject  # the file's table, or the topmost above it
     kind: Kind
     is_move: bool
+    is_asked: bool
     # From so many rows on, in this file or in all files of the subject, the commit is listed.
     many_in_file: float
     many_in_subject: float
@@ -53,6 +55,7 @@ class _Total:
 
     subject: Subject
     kind: Kind
+    is_asked: bool
     rows: int = 0
     are_many: bool = False
 
@@ -74,11 +77,15 @@ class RowChanges:
         for commit in commits:
             if (totals := self._totals(commit)) and (location := self._locate(commit.lsn, commit.time)):
                 is_listed = self._is_listed(commit, totals)
-                for total in totals:
-                    if self._is_shown(total, is_listed=is_listed):
-                        yield total.subject.change(
-                            total.kind, location, commit.time, rows=total.rows, is_minor=not is_listed
+                shown, beside = list[Change](), list[Change]()
+                for total in (each for each in totals if each.rows > 0):  # not those that moved between partitions
+                    if (is_shown := self._is_shown(total, is_listed=is_listed)) or (is_listed and _is_plain(total)):
+                        (shown if is_shown else beside).append(
+                            total.subject.change(
+                                total.kind, location, commit.time, rows=total.rows, is_minor=not is_listed
+                            )
                         )
+                yield from (replace(each, beside=beside) for each in shown) if beside else shown
 
     def _totals(self, commit: CountedCommit) -> Collection[_Total]:
         """Return a commit's rows by table and kind."""
@@ -86,16 +93,16 @@ class RowChanges:
         totals: dict[tuple[Subject, Kind], _Total] = {}
         for written, rows in commit.rows.items():
             if (rule := self._rules.of(written, position)) and rule.applies_at(position):
-                total = _add(totals, rule.subject, rule.kind, rows)
+                total = _add(totals, rule, rule.kind, rows)
                 if rows >= rule.many_in_file or total.rows >= rule.many_in_subject:
                     total.are_many = True
                 if rule.is_move:
-                    _add(totals, rule.subject, Kind.INSERTED, -rows)
+                    _add(totals, rule, Kind.INSERTED, -rows)
         return totals.values()
 
     def _is_listed(self, commit: CountedCommit, totals: Collection[_Total]) -> bool:
         for total in totals:
-            if total.are_many or self._is_bookkeeping(total, commit.time):
+            if total.are_many or (total.is_asked and self._is_bookkeeping(total, commit.time)):
                 return True
         return commit.lsn.position in self._definitions
 
@@ -111,13 +118,9 @@ class RowChanges:
         return frameworks.is_refilled(name) and any(each <= time <= each + _REFILL for each in truncations)
 
     def _is_shown(self, total: _Total, *, is_listed: bool) -> bool:
-        if total.rows <= 0:  # inserted rows that have only moved between partitions
-            return False
         if total.are_many or self._query.commits:
             return True
-        subject = total.subject
-        is_compressed = subject.table and timescale.is_compressed(subject.table)
-        return bool(is_listed and subject.oid and not self._query.tables and not is_compressed)
+        return (is_listed or self._query.has_all_writes) and not self._query.tables and _is_plain(total)
 
 
 class _Rules:
@@ -129,7 +132,7 @@ class _Rules:
         self._valid_before = 0.0
 
     def of(self, written: FileAction, position: int) -> _Rule | None:
-        """Return the rule for rows; None if their file is not that of a table, or the query does not ask for it."""
+        """Return the rule for rows; None if their file is not that of a table of the query's database."""
         if position >= self._valid_before:
             self._known.clear()
             positions = self._subjects.name_changes
@@ -142,31 +145,50 @@ class _Rules:
     def _find(self, written: FileAction, position: int) -> _Rule | None:
         subjects, database = self._subjects, written.database
         tables = subjects.changed_tables(database)  # first, because its drops identify tables
+        if written.filenode == LARGE_OBJECTS_OID:
+            return self._of_large_objects(written, position)
         catalog = subjects.catalogs[database]
         relation = catalog.relation_of(written.filenode)
         oid = relation.oid or UNKNOWN
         is_table = catalog.is_table(oid) if oid else relation.is_table
-        if (
-            database == SHARED
-            or is_table is False
-            or not (ancestry := subjects.asked_ancestry(database, oid, position))
-        ):
+        if database == SHARED or is_table is False:
             return None
-        topmost = ancestry[-1]
+        asked = subjects.asked_ancestry(database, oid, position)
+        topmost = (asked or catalog.ancestry(oid, position) or [UNKNOWN])[-1]
         if not (subject := subjects.subject(database, topmost, position, written.filenode)):
             return None
         is_insert = written.action is RowAction.INSERTED
+        can_list = asked and not is_insert
         # The size of a parent or a hypertable says nothing about its children, so half of one child counts as many.
         many_in_file = MANY_ROWS if catalog.is_partitioned(topmost) else self._many_rows(database, oid, position)
         return _Rule(
             subject=subject,
             kind=_KINDS[written.action],
             is_move=written.action is RowAction.MOVED,
-            many_in_file=math.inf if is_insert else many_in_file,
-            many_in_subject=math.inf if is_insert else self._many_rows(database, topmost, position),
+            is_asked=bool(asked),
+            many_in_file=many_in_file if can_list else math.inf,
+            many_in_subject=self._many_rows(database, topmost, position) if can_list else math.inf,
             tables=tables,
             oid=oid,
             copied_at=catalog.rewritten_at.get(written.filenode) if is_insert else None,
+        )
+
+    def _of_large_objects(self, written: FileAction, position: int) -> _Rule | None:
+        """Return the rule for unlinked large objects. One is enough to list a commit: no table shows the loss."""
+        subjects, database = self._subjects, written.database
+        if written.action is not RowAction.DELETED or not (subject := subjects.subject(database, UNKNOWN, position)):
+            return None
+        many = math.inf if subjects.query.tables else 1
+        return _Rule(
+            subject=subject._replace(oid=LARGE_OBJECTS_OID, table=LARGE_OBJECTS),
+            kind=Kind.DELETED,
+            is_move=False,
+            is_asked=not subjects.query.tables,
+            many_in_file=many,
+            many_in_subject=many,
+            tables=subjects.changed_tables(database),
+            oid=LARGE_OBJECTS_OID,
+            copied_at=None,
         )
 
     def _many_rows(self, database: int, oid: int, position: int) -> int:
@@ -177,7 +199,13 @@ class _Rules:
         return max(FEW_ROWS, listed.size // 2) if listed and listed.size else MANY_ROWS
 
 
-def _add(totals: dict[tuple[Subject, Kind], _Total], subject: Subject, kind: Kind, rows: int) -> _Total:
-    total = totals.setdefault((subject, kind), _Total(subject, kind))
+def _is_plain(total: _Total) -> bool:
+    """Return whether rows are those of a known table that is not TimescaleDB's compressed copy of another."""
+    subject = total.subject
+    return bool(subject.oid) and not (subject.table and timescale.is_compressed(subject.table))
+
+
+def _add(totals: dict[tuple[Subject, Kind], _Total], rule: _Rule, kind: Kind, rows: int) -> _Total:
+    total = totals.setdefault((rule.subject, kind), _Total(rule.subject, kind, rule.is_asked))
     total.rows += rows
     return total

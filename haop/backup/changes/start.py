@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import chain
 
 from haop.backup.changes import frameworks, names
-from haop.backup.changes.model import FEW_ROWS, Query
+from haop.backup.changes.model import FEW_ROWS, LARGE_OBJECTS_OID, Query
 from haop.backup.changes.names import SHARED, Entry, NameList, SystemCatalog
 from haop.backup.changes.system_catalogs import precedes
 from haop.backup.choice import WalRun
@@ -94,8 +94,12 @@ def awk_settings(query: Query, lists: Sequence[NameList]) -> Iterator[str]:
     if query.commits:
         yield "least 0"
         return
+    if query.has_all_writes:
+        yield "least 1"
+        return
     if not query.tables:
         yield f"least {FEW_ROWS}"
+        yield from {f"watch {each.database}/{LARGE_OBJECTS_OID}" for each in relations}
         records = (each for each in relations if each.kind == "r" and frameworks.is_bookkeeping(each.name))
         yield from {f"follow {each.database}/{number}" for each in records for number in (each.oid, each.file)}
         return

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from haop.backup.changes import frameworks
 from haop.backup.changes.bursts import Burst
-from haop.backup.changes.model import PART_KINDS, Change, Kind, TableName
+from haop.backup.changes.model import LARGE_OBJECTS, PART_KINDS, Change, Kind, TableName
 from haop.backup.commit import Commit
 
 # The move back of a dropped table creates the foreign keys and the views that referred to it.
@@ -24,11 +24,13 @@ class Means(Enum):
     COPY_FOR_DATABASE = auto()
     COPY_FOR_NAMES = auto()
     COPY_FOR_DEFINITIONS = auto()
+    COPY_FOR_LARGE_OBJECTS = auto()
 
 
 class Way(NamedTuple):
     means: Means
     tables: Sequence[TableName] = ()  # of an undo: none for all
+    schemas: Sequence[str] = ()  # dropped ones, which return whole: with their functions, types and views
 
 
 def ways_back(burst: Burst, present: Mapping[TableName, int], asked: Sequence[TableName]) -> Iterator[Way]:
@@ -43,7 +45,10 @@ def ways_back(burst: Burst, present: Mapping[TableName, int], asked: Sequence[Ta
     if changes[0].kind is Kind.DROPPED_DATABASE:
         yield from (Way(Means.CLUSTER_FOR_DATABASE), Way(Means.COPY_FOR_DATABASE))
         return
-    damage = _Damage(burst, changes)
+    if all(each.table == LARGE_OBJECTS for each in changes):
+        yield Way(Means.COPY_FOR_LARGE_OBJECTS)
+        return
+    damage = _Damage(burst, [each for each in changes if each.table != LARGE_OBJECTS])
     replaced = [each for each in damage.dropped if each.table and present.get(each.table, each.oid) != each.oid]
     if len(replaced) > 1 and 2 * len(replaced) >= len(present):
         yield Way(Means.CLUSTER_FOR_RESET)
@@ -88,7 +93,9 @@ class _Damage:
         needed = [*self.dropped, *self._to_compare]
         has_database = self._burst.first.database is not None
         if has_database and (names := self._names(needed)):
-            yield Way(Means.EARLIER_TABLES if self._to_compare else Means.DROPPED_TABLES, names)
+            schemas = {schema: None for schema, _ in self._names(each for each in needed if each.is_with_schema)}
+            tables = [name for name in names if name[0] not in schemas]
+            yield Way(Means.EARLIER_TABLES if self._to_compare else Means.DROPPED_TABLES, tables, [*schemas])
         elif has_database and needed and asked:
             yield Way(Means.UNRECORDED_TABLES, asked)
             return
@@ -107,7 +114,8 @@ class _Damage:
             yield Way(Means.UNDO, tables)
 
     def _names(self, changes: Iterable[Change]) -> list[TableName]:
-        return [*dict.fromkeys(filter(None, map(self._burst.name_before, changes)))]
+        names = dict.fromkeys(filter(None, map(self._burst.name_before, changes)))
+        return [each for each in names if each != LARGE_OBJECTS]
 
 
 def _is_migration_record(change: Change) -> bool:

@@ -110,8 +110,11 @@ def undo(
     with_other_commits: Annotated[
         bool, typer.Option("--with-other-commits", help="Also undo the other commits of the range.")
     ] = False,
+    only_deletes: Annotated[
+        bool, typer.Option("--only-deletes", help="Undo every commit of the range that deleted rows, and no other.")
+    ] = False,
     skip_conflicts: Annotated[
-        bool, typer.Option("--skip-conflicts", help="Leave out the rows that later work has changed.")
+        bool, typer.Option("--skip-conflicts", help="Keep the rows and values of later work, and undo the rest.")
     ] = False,
     sql_only: SqlOnlyOption = False,
     dry_run: DryRunOption = False,
@@ -128,6 +131,7 @@ def undo(
     Examples:
       haop undo 0/7B90D48
       haop undo 0/7B90D48..0/7B93A10 --table public.orders
+      haop undo 0/7B90D48..0/7B93A10 --only-deletes
     """
     from haop.backup.identifiers import parse_table_name
     from haop.restore.request import UndoRequest
@@ -135,11 +139,14 @@ def undo(
     if skip_conflicts and sql_only:
         hint = "leave it out, and run the file with: -v skip_conflicts=on"
         raise Refused("--skip-conflicts has no effect with --sql-only", hint=hint)
+    if only_deletes and with_other_commits:
+        raise Refused("--only-deletes leaves the other commits as they are", hint="leave out one of the two options")
     request = UndoRequest(
         commits=parse_commits(commits),
         tables=[*map(parse_table_name, tables or ())],
         database=database,
         with_other_commits=with_other_commits,
+        only_deletes=only_deletes,
         applies=not sql_only,
         skips_conflicts=skip_conflicts,
         dry_run=dry_run,

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
 from haop.backup.changes.bursts import Routine
-from haop.backup.changes.model import PART_KINDS, Change, Columns, Kind
+from haop.backup.changes.model import LARGE_OBJECTS, PART_KINDS, Change, Columns, Kind
 from haop.backup.identifiers import format_table_name, quoted
 from haop.model.text import one_line
 
@@ -50,6 +50,8 @@ def describe(changes: Sequence[Change]) -> Iterator[str]:
 def describe_routine(routine: Routine) -> str:
     """Return what the commits of a routine did."""
     last = routine.last
+    if last.table == LARGE_OBJECTS:
+        return f"{routine.commits:,} commits that unlinked up to {routine.most_rows} large objects"
     return f"{routine.commits:,} commits that {_VERBS[last.kind]} up to {routine.most_rows} rows of {_subject(last)}"
 
 
@@ -61,6 +63,8 @@ def _verb(change: Change, *, is_shared: bool) -> str:
     """Return the words before a change's table; if `is_shared`, those that also fit similar changes."""
     if change.kind is Kind.DROPPED_DATABASE:
         return "dropped database"
+    if change.table == LARGE_OBJECTS:
+        return f"unlinked {change.rows:,}"
     if change.kind in _PARTS:
         unnamed, named, several = _PARTS[change.kind]
         return f"dropped {several if is_shared else f'{named} {quoted(change.part)}' if change.part else unnamed} of"
@@ -93,6 +97,8 @@ def _column_verb(columns: Columns, *, is_shared: bool) -> str:
 def _subject(change: Change) -> str:
     if change.kind is Kind.DROPPED_DATABASE:
         return database_name(change.database, change.database_oid)
+    if change.table == LARGE_OBJECTS:
+        return "large object" if change.rows == 1 else "large objects"
     if change.table:
         return _table_name(change.table)
     text = "a table"

@@ -11,6 +11,7 @@ from itertools import chain, islice
 from haop.backup.changes.bursts import DEFINITION_PAUSE, Burst, Entries, Routine, WholeBursts
 from haop.backup.changes.model import (
     FEW_ROWS,
+    LARGE_OBJECTS,
     MANY_ROWS,
     PART_KINDS,
     Change,
@@ -48,6 +49,7 @@ _PURPOSES = {
     Means.COPY_FOR_DATABASE: "to get the dropped database in a new cluster beside this one",
     Means.COPY_FOR_NAMES: "to get the earlier data with their names, in a new cluster",
     Means.COPY_FOR_DEFINITIONS: "to look up the dropped definitions in a new cluster, and create them again here",
+    Means.COPY_FOR_LARGE_OBJECTS: "to get the large objects in a new cluster, and copy them from there",
 }
 NUMBER_NOTE = (
     "a number stands for a name that haop has not recorded, as in the WAL of an earlier haop, or because the name "
@@ -198,6 +200,7 @@ class _Screen:
                 return f"undo {commits} {options}".rstrip()
             case Means.DROPPED_TABLES | Means.EARLIER_TABLES | Means.UNRECORDED_TABLES:
                 names = [shlex.quote(format_table_name(each)) for each in way.tables]
+                names += [f"--schema {shlex.quote(quoted(each))}" for each in way.schemas]
                 options = table_options((), database, self._default_database)
                 return " ".join(filter(None, ["restore table", *names, options, f"--before {first}"]))
             case Means.CLUSTER_FOR_RESET | Means.CLUSTER_FOR_MIGRATION:
@@ -211,7 +214,8 @@ class _Screen:
             last = routine.last
             self._has_numbers |= lacks_name(last)
             yield f"left out as routine: {describe_routine(routine)}, the last {last.commit}; to list them:"
-            options = table_options([last.table], last.database, "") if last.table and last.database else "--json"
+            table = None if last.table == LARGE_OBJECTS else last.table
+            options = table_options([table], last.database, "") if table and last.database else "--json"
             since = self._query.since.astimezone().isoformat(timespec="seconds")
             yield verbatim(f"  {self._haop} backup changes {options} --since {since}")
         for period in self._listing.unread:
@@ -297,11 +301,17 @@ def _entry(change: Change) -> str:
     columns = "null" if change.columns is None else json.dumps(change.columns._asdict())
     undone = "true" if change.undone else "false"
     repair = "true" if change.is_repair else "false"
+    beside = json.dumps([*map(_beside, change.beside)]) if change.beside else "[]"
     return (
         f'{{"commit": "{commit}", "lsn": "{lsn}", "timeline": {change.timeline}, "time": "{change.time.isoformat()}", '
         f'"kind": "{change.kind}", {subject}, "rows": {rows}, "undone": {undone}, '
-        f'"part": {part}, "columns": {columns}, "repair": {repair}}}'
+        f'"part": {part}, "columns": {columns}, "repair": {repair}, "beside": {beside}}}'
     )
+
+
+def _beside(change: Change) -> dict[str, object]:
+    schema, table = change.table or (None, None)
+    return {"kind": change.kind.value, "schema": schema, "table": table, "oid": change.oid, "rows": change.rows}
 
 
 @lru_cache(maxsize=4096)

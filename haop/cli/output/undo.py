@@ -1,17 +1,19 @@
 """The results of `haop undo`."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from haop.backup.changes.model import Kind
 from haop.cli.output import Part, styled
 from haop.errors import Refused
 from haop.model.text import one_line
 from haop.restore.rows.changes import Action
+from haop.restore.rows.earlier import EarlierUndo
 from haop.restore.rows.file import Undo
 from haop.restore.rows.finish import Undone
 from haop.restore.rows.restore import Plan
 from haop.restore.rows.scope import Scope
+from haop.restore.rows.work import Work
 
 _VERBS = {
     Action.RETURN: "bring back",
@@ -41,6 +43,7 @@ def without_consent(scope: Scope) -> Refused:
     """Return the refusal of a range with other commits."""
     hint = (
         "if all of these commits belong to the mistake, add --with-other-commits; "
+        "to bring back only the deleted rows, add --only-deletes; "
         "otherwise undo the ranges between the commits that must stay, the last range first"
     )
     if scope.repairs.count:
@@ -58,17 +61,22 @@ def dry_run(plan: Plan, *, applies: bool) -> str:
     )
 
 
-def nothing(scope: Scope) -> str:
+def already_undone(scope: Scope, earlier: EarlierUndo) -> str:
+    """Return the line that says that an earlier undo has done the work."""
+    return f"already undone, so nothing was changed: {scope.commits}; the schema {earlier.schema} has that undo"
+
+
+def nothing(work: Work) -> str:
     """Return the line that says that the commits have changed no row."""
-    return one_line(f"nothing to undo: {scope.commits} left the rows of {_tables(scope)} the same")
+    return one_line(f"nothing to undo: {work.title} left the rows of {_tables(work)} the same")
 
 
-def effects(scope: Scope, undo: Undo) -> list[str]:
+def effects(work: Work, undo: Undo, details: Sequence[str]) -> list[str]:
     """Return what a prepared undo will do."""
     return [
-        f"Nothing has changed yet. The undo of {scope.commits} will, in one transaction:",
-        *_effects(scope, undo),
-        *(f"Note: {each}." for each in repairs(scope)),
+        one_line(f"Nothing has changed yet. The undo of {work.title} will, in one transaction:"),
+        *_effects(work, undo),
+        *details,
         "Writes to these tables wait meanwhile, and their triggers do not fire.",
         "If later work conflicts with the undo, it lists those rows and changes nothing.",
         f"What it removes or overwrites is kept in the schema {undo.schema}.",
@@ -85,11 +93,11 @@ def conflicts(undone: Undone) -> str:
     return one_line(f"later work conflicts with the undo, so nothing was undone; see {', '.join(undone.conflicts)}")
 
 
-def _effects(scope: Scope, undo: Undo) -> list[str]:
+def _effects(work: Work, undo: Undo) -> list[str]:
     counts: dict[str, Counter[Action]] = defaultdict(Counter)
     for each in undo.changes:
         is_root = each.table.oid == each.table.root  # it may have been renamed since
-        counts[str(each.table) if is_root else scope.tables[each.table.root]].update(each.counts)
+        counts[str(each.table) if is_root else work.tables[each.table.root]].update(each.counts)
     lines = []
     for name, found in sorted(counts.items()):
         parts = (
@@ -114,5 +122,5 @@ def _work(kinds: Collection[Kind]) -> str:
     return "only " * (len(kinds) == 1) + " and ".join(parts)
 
 
-def _tables(scope: Scope) -> str:
-    return ", ".join(sorted(scope.tables.values()))
+def _tables(work: Work) -> str:
+    return ", ".join(sorted(work.tables.values()))

@@ -1,7 +1,6 @@
 """The restores that leave the rest of the data as they are: an undo, tables, and a file."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 
 import typer
 
@@ -10,32 +9,42 @@ from haop.cli.opening import open_cluster
 from haop.cli.options import folder
 from haop.cli.output import outcome as screen
 from haop.cli.output import show
-from haop.errors import HaopError, Refused
+from haop.cli.restore.consent import ask, leaving_the_file
 from haop.model.text import one_line
-from haop.restore.outcome import Kind, Verdict
+from haop.restore.outcome import Check, Kind, Verdict
 from haop.restore.preflight import Preflight
 from haop.restore.request import FileRequest, TableRequest, UndoRequest
 from haop.restore.sql_file import psql_command
-from haop.system.dialogue import on_interrupt
 
 
 def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) -> None:
     """Take back the changes of rows of some commits."""
     from haop.cli.output import undo as results
-    from haop.restore.rows import finish, restore
+    from haop.cli.restore.rows_apply import conclude, warn_of
+    from haop.restore.rows import restore
     from haop.restore.rows.scope import Request
 
     cluster, terminal = open_cluster(ctx), Terminal(yes)
     checks = Preflight(Kind.UNDO, terminal, is_former_spelling=request.is_former_spelling)
-    wanted = Request(commits=request.commits, tables=request.tables, database=request.database)
+    wanted = Request(
+        commits=request.commits, tables=request.tables, database=request.database, only_deletes=request.only_deletes
+    )
     plan = restore.plan(cluster, wanted, checks, terminal)
     scope = plan.scope
+    if plan.done and not request.is_former_spelling:
+        checks.run(Check.ROOM, tuple)  # nothing is loaded
+        checks.note(results.already_undone(scope, plan.done))
+        warn_of(plan.doubts, checks, terminal)
+        show(screen.plan(checks, ["change nothing"]) if request.dry_run else screen.result(checks.outcome([])), as_json)
+        return
     if scope.other_commits:
         if not (request.with_other_commits or request.dry_run) and (yes or not terminal.can_answer):
             raise results.without_consent(scope)
         terminal.warn(results.other_commits(scope))
     shown = _warn([*results.repairs(scope), *plan.remarks])
+    warn_of(plan.doubts, checks, terminal)
     if request.dry_run:
+        restore.estimate_room(cluster, plan, checks)
         show(screen.plan(checks, [results.dry_run(plan, applies=request.applies)]), as_json)
         return
     if request.applies:
@@ -44,31 +53,17 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
         terminal.confirm("Undo the other commits too?")
     prepared = restore.execute(cluster, plan, checks, terminal)
     _warn([remark for remark in plan.remarks if remark not in shown])
-    notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE])]
-    for doubt in finish.doubts(scope, prepared):
-        terminal.warn(one_line(doubt.message), doubt.hint)
-        checks.warned_of(doubt)
-    if not (change := prepared.undo):
-        show(screen.before_file(checks.outcome([]), [results.nothing(scope)]), as_json)
-        return
-    command, effects = (
-        psql_command(cluster.project, scope.database, change, prepared.file),
-        results.effects(scope, change),
+    conclude(
+        cluster,
+        scope,
+        prepared,
+        checks,
+        terminal,
+        details=[f"Note: {each}." for each in results.repairs(scope)],
+        applies=request.applies,
+        skips_conflicts=request.skips_conflicts,
+        as_json=as_json,
     )
-    if not request.applies:
-        show(screen.before_file(checks.outcome([], command), [*notes, *effects, *results.run_it(command)]), as_json)
-        return
-    with _leaving_the_file(terminal, command, change.schema):
-        _ask(terminal, effects, "Undo it now?")
-        done = finish.run(cluster, scope, change, checks, terminal, skips_conflicts=request.skips_conflicts)
-        if done.is_stopped:
-            if yes or not terminal.allows(f"{results.conflicts(done)}.\nUndo the other rows, and skip these for good?"):
-                hint = "to undo the other rows, and skip these for good, repeat this command with --skip-conflicts"
-                raise Refused(results.conflicts(done), hint=hint)
-            done = finish.run(cluster, scope, change, checks, terminal, skips_conflicts=True)
-    checks.note(f"the schema {change.schema} has what the undo has removed, overwritten or skipped")
-    drop = None if checks.is_amiss else f"when you no longer need those rows: DROP SCHEMA {change.schema} CASCADE;"
-    show(screen.result(checks.outcome(done.counts, drop)), as_json)
 
 
 def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool) -> None:
@@ -103,8 +98,8 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
         _warn(results.gaps(restored))
         if request.applies and restored.move_back and restored.moves.are_gone:
             command = psql_command(cluster.project, selection.database, restored.move_back, restored.file)
-            with _leaving_the_file(terminal, command, ", ".join(restored.manifest.schemas)):
-                _ask(terminal, details, f"Bring back {results.returning(restored)}?")
+            with leaving_the_file(terminal, command, ", ".join(restored.manifest.schemas)):
+                ask(terminal, details, f"Bring back {results.returning(restored)}?")
                 finish.move_back(cluster, selection.database, restored, checks, terminal)
             for line in results.not_moving(restored):
                 checks.note(line)
@@ -138,24 +133,6 @@ def file(ctx: typer.Context, request: FileRequest, *, yes: bool, as_json: bool) 
             text=[one_line(f"restored {outcome.restored[0]}"), *screen.remarks(checks.remarks, err=True)]
         )
     show(result, as_json)
-
-
-def _ask(terminal: Terminal, plan: Sequence[str], question: str) -> None:
-    for line in plan:
-        terminal.remark(line) if terminal.assumes_yes else terminal.announce(line)
-    terminal.confirm(one_line(question))
-
-
-@contextmanager
-def _leaving_the_file(terminal: Terminal, command: str, schemas: str) -> Iterator[None]:
-    """Tell the operator how to go on with the SQL file, if the block ends early. Another recovery may take hours."""
-    way = f"to go on without another recovery: {command}; or to give up: DROP SCHEMA {schemas} CASCADE;"
-    try:
-        with on_interrupt(terminal.caution, lambda: f"it is done wholly or not at all, and safe to repeat; {way}"):
-            yield
-    except HaopError as error:
-        error.hint = f"{error.hint.rstrip('.')}; {way}" if error.hint else way
-        raise
 
 
 def _warn(remarks: Sequence[str]) -> Sequence[str]:

@@ -5,15 +5,18 @@ They are in a table of the restore's schema, which the expressions call `x`; the
     n           a number that is unique in the whole undo
     action      an `Action`
     changed     for each stored column, whether the undo sets it; all are true, except in an update
-    k1, k2...   the primary key, by the number of the column
+    k1, k2...   the key, by the number of the column
     b1, b2...   the row before the commits
     a1, a2...   the row after them; of an update, only the changed columns
+
+While the file runs, `x` also has `kept`: the places in `changed` of the columns that keep their later values.
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
+from haop.restore.rows.migration import Migration
 from haop.restore.rows.tables import Column, Table
 from haop.restore.tables.move_back_file import identifier
 
@@ -46,6 +49,7 @@ class Changes:
     updated: Collection[str]  # the columns in which a row differs that exists both before and after
     nulls: Collection[str]  # the columns in which a row was NULL before
     is_doubtful: bool  # a row to replace may merely have been updated
+    migration: Migration = field(default_factory=Migration)
 
     def relation(self, suffix: str = "changes") -> str:
         """Return the SQL name of one of this table's tables in the restore's schema."""
@@ -57,6 +61,23 @@ class Changes:
         Rows that were written while it was unlogged reach no logical subscriber.
         """
         return f"CREATE UNLOGGED TABLE {self.relation(suffix)}"
+
+    @property
+    def rows(self) -> str:
+        """The changes for a FROM list of the file, with their column `kept`."""
+        if not self.has(Action.UPDATE):
+            return self.relation()
+        kept = f"LEFT JOIN {self.schema}.kept AS k USING (n)"
+        return f"(SELECT c.*, coalesce(k.places, ARRAY[]::int[]) AS kept FROM {self.relation()} AS c {kept})"
+
+    @property
+    def compared(self) -> list[Column]:
+        """The writable columns whose earlier values are known."""
+        return [each for each in self.table.writable if each.name not in self.migration.added]
+
+    def places(self, columns: Iterable[str]) -> list[int]:
+        """Return the places of these columns in `changed`."""
+        return [self.table.stored.index(self.table.column(name)) + 1 for name in columns]
 
     def has(self, *actions: Action) -> bool:
         """Return whether there is a row for one of these actions."""
@@ -76,8 +97,8 @@ class Changes:
 
     def sets(self, columns: Iterable[str], alias: str = "x") -> str:
         """Return the condition that the undo sets one of these columns, or removes the row."""
-        places = [self.table.stored.index(self.table.column(name)) + 1 for name in columns]
-        return any_of(f"{alias}.changed[{place}]" for place in places)
+        test = "{0}.changed[{1}] AND {1} <> ALL ({0}.kept)" if self.has(Action.UPDATE) else "{0}.changed[{1}]"
+        return any_of(test.format(alias, place) for place in self.places(columns))
 
     def active(self, alias: str = "x") -> str:
         """Return the condition that the row is not skipped."""
@@ -89,14 +110,14 @@ class Changes:
         return f"x.n IN (TABLE {self.schema}.rewritten)"
 
     def matches(self, live: str = "l", alias: str = "x") -> str:
-        """Return the condition that a live row has the primary key of a change."""
+        """Return the condition that a live row has the key of a change."""
         return all_of(
             term.test(f"{live}.{term.left}", value(self.table.column(term.left), "k", alias)) for term in self.table.key
         )
 
     def with_live(self, join: str = "JOIN") -> str:
         """Return the FROM list of the changes with their live rows."""
-        return f"{self.relation()} AS x {join} ONLY {self.table.sql_name} AS l ON {self.matches()}"
+        return f"{self.rows} AS x {join} ONLY {self.table.sql_name} AS l ON {self.matches()}"
 
     @property
     def row(self) -> str:
@@ -108,7 +129,7 @@ class Changes:
         columns = [f"x.n AS {self.row}"]
         for each in self.table.writable:
             restored = f"x.b{each.number}::{each.type}"
-            if self.has(Action.UPDATE):
+            if self.has(Action.UPDATE) or each.name in self.migration.added:
                 restored = f"CASE WHEN {self.sets([each.name])} THEN {restored} ELSE l.{each.name} END"
             columns.append(f"{restored} AS {each.name}")
         generated = [f"({each.generated})::{each.type} AS {each.name}" for each in self.table.columns if each.generated]
@@ -118,8 +139,8 @@ class Changes:
         )
 
     def is_as(self, state: str, columns: Iterable[Column] | None = None) -> str:
-        """Return the condition that the live row is as in the state `b` or `a`, by default in all columns."""
-        chosen = self.table.writable if columns is None else columns
+        """Return the condition that the live row is as in the state `b` or `a`, by default in all known columns."""
+        chosen = self.compared if columns is None else columns
         return all_of(same(each, f"l.{each.name}", value(each, state)) for each in chosen)
 
 

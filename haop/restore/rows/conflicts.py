@@ -1,4 +1,7 @@
-"""The statements that find the conflicts of an undo, and put them into the table `skipped`. Pure.
+"""The statements that find the conflicts of an undo. Pure.
+
+A conflict of an update concerns columns: they go into the table `kept`, and keep their later values. Any other
+conflict puts its row into the table `skipped`.
 
 No condition joins two subqueries with OR: PostgreSQL could then not use a join, and the time would be quadratic.
 """
@@ -13,49 +16,79 @@ from haop.restore.tables.move_back_file import literal
 def of_own_rows(changes: Changes, restarted: Collection[int]) -> Iterator[str]:
     """Yield the statements for the conflicts that a row has whatever happens to the others.
 
-    A value that is already as it was before the commits is no conflict. The `restarted` tables have lost rows
-    since, and may have issued their ids again.
+    A value that is as it was before the commits is no conflict; `doubts.py` reports it. The `restarted` tables have
+    lost rows since, and may have issued their ids again.
     """
     table = changes.table
-    columns = "".join(
-        f" WHEN {changes.sets([each.name])} AND NOT {changes.is_as('a', [each])} AND NOT {changes.is_as('b', [each])}"
-        f" THEN {literal(f'{each.name} was changed since')}"
-        for each in table.writable
-        if each.name in changes.updated
-    )
-    for key in table.parents:  # half of the earlier reference and half of a later one could be a third parent
-        if len(names := _child_columns(key)) > 1 and changes.may_update(names):
-            moved = any_of(
-                f"NOT {changes.sets([name])} AND NOT {changes.is_as('b', [table.column(name)])}" for name in names
-            )
-            columns += f" WHEN {changes.sets(names)} AND {moved} THEN {literal(f'{key.name} was changed since')}"
-    if table.root in restarted:
-        columns = " WHEN true THEN 'the table has lost rows since, and another row may have its primary key'"
+    is_lost = "'the table has lost rows since, and another row may have its primary key'"
     # If a parent has nothing but its key, nothing shows that the live row is the same one.
-    is_recognizable = not table.children or len(table.writable) > len(table.key)
+    is_recognizable = not table.children or len(changes.compared) > len(table.key)
     is_back = changes.is_as("b") if is_recognizable else "false"
     needs_row = "'update', 'replace'" if changes.is_doubtful else "'update'"
     reason = f"""CASE
         WHEN l.ctid IS NULL THEN CASE WHEN x.action IN ({needs_row}) THEN 'the row was deleted since' END
-        WHEN x.action = 'update' THEN CASE WHEN false THEN NULL{columns} END
+        WHEN x.action = 'update' THEN {is_lost if table.root in restarted else "NULL"}
         WHEN x.action = 'return' THEN CASE WHEN NOT {is_back} THEN 'another row has its primary key' END
         WHEN NOT {changes.is_as("a")} AND (x.action = 'remove' OR NOT {is_back}) THEN 'the row was edited since' END"""
     found = f"SELECT x.n, {reason} AS reason FROM {changes.with_live('LEFT JOIN')}"
     yield f"INSERT INTO {changes.schema}.skipped SELECT * FROM ({found}) AS found WHERE reason IS NOT NULL"
+    if changes.has(Action.UPDATE):
+        yield from _later_values(changes)
+    for column in changes.compared:
+        if column.name in changes.migration.retyped and column.stored_as and column.collation:
+            earlier = f"x.b{column.number}"  # an explicit cast cuts a text that is too long
+            is_cut = f"{earlier}::{column.type}::{column.stored_as} <> {earlier}"
+            rows = f"{changes.rows} AS x WHERE {changes.sets([column.name])} AND {is_cut}"
+            yield _skip(changes, f"its value is too long for {column.name}", "x.n", rows, [column.name])
 
-    # A constraint may be newer than the rows, or span a column that was edited since.
-    rules = [(f"({expression}) IS FALSE", f"it would violate {name}") for name, expression in table.checks]
+
+def _later_values(changes: Changes) -> Iterator[str]:
+    """Yield the statements for the columns of updated rows that were changed since."""
+    table = changes.table
+    if columns := [each for each in table.writable if each.name in changes.updated]:
+        tests = [
+            f"{changes.sets([each.name])} AND NOT {changes.is_as('a', [each])} AND NOT {changes.is_as('b', [each])}"
+            for each in columns
+        ]
+        places = ", ".join(
+            f"CASE WHEN {test} THEN {place} END"
+            for test, place in zip(tests, changes.places(each.name for each in columns), strict=True)
+        )
+        reasons = ", ".join(
+            f"CASE WHEN {test} THEN {literal(f'{each.name} was changed since')} END"
+            for test, each in zip(tests, columns, strict=True)
+        )
+        yield (
+            f"INSERT INTO {changes.schema}.kept SELECT x.n, array_remove(ARRAY[{places}], NULL),"
+            f" array_to_string(ARRAY[{reasons}], '; ') FROM {changes.with_live()}"
+            f" WHERE x.action = 'update' AND {any_of(tests)} AND {changes.active()}"
+        )
+
+
+def _broken_rules(changes: Changes) -> Iterator[str]:
+    """Yield the statements for the rows that would break a constraint of their own.
+
+    A constraint may be newer than the rows, or span a column that keeps a later value.
+    """
+    table = changes.table
+    for key in table.parents:  # half of the earlier reference and half of a later one could be a third parent
+        if len(names := _child_columns(key)) > 1 and changes.has(Action.UPDATE) and changes.may_update(names):
+            moved = any_of(
+                f"NOT {changes.sets([each.name])} AND NOT {changes.is_as('b', [each])}"
+                for each in map(table.column, names)
+                if each.name not in changes.migration.added
+            )
+            rows = f"{changes.with_live()} WHERE x.action = 'update' AND {changes.sets(names)} AND {moved}"
+            yield _skip(changes, f"{key.name} was changed since", "x.n", rows, names)
+    rules = [(f"({test}) IS FALSE", f"it would violate {name}", columns) for name, test, columns in table.checks]
     rules += [
-        (f"num_nulls({each.name}) = 1", f"{each.name} must not be NULL")
+        (f"num_nulls({each.name}) = 1", f"{each.name} must not be NULL", [each.name])
         for each in table.columns
         if each.is_required and each.name in changes.nulls
     ]
-    if rules and changes.has(Action.RETURN, Action.UPDATE, Action.REPLACE):
-        reason = "".join(f" WHEN {test} THEN {literal(text)}" for test, text in rules)
-        yield (
-            f"INSERT INTO {changes.schema}.skipped SELECT {changes.row}, CASE{reason} END"
-            f" FROM ({changes.targets()}) AS t WHERE {any_of(test for test, _ in rules)}"
-        )
+    if changes.has(Action.RETURN, Action.UPDATE, Action.REPLACE):
+        for test, reason, columns in rules:
+            yield _skip(changes, reason, changes.row, f"({changes.targets()}) AS t WHERE {test}", columns)
 
 
 def among_rows(
@@ -65,6 +98,8 @@ def among_rows(
 
     They also fill the table `rewritten`.
     """
+    for changes in everything.values():
+        yield from _broken_rules(changes)
     for changes in everything.values():
         if statements := [*_rewrites(changes)]:
             yield from statements
@@ -82,23 +117,10 @@ def among_rows(
                 yield from _taken_keys(changes, index)
 
 
-def rows_to_check(changes: Changes, oldest_xid: str) -> str:
-    """Return the query for the changes that rely on a live row which was written by that transaction or a later one.
-
-    Such a row was edited, or is a new one with the key of a deleted row; SQL cannot tell which. The query is empty if
-    the changes rely on no live row.
-    """
-    # The first limit leaves out the frozen rows from before a wraparound.
-    is_new = f"BETWEEN age(pg_snapshot_xmax(pg_current_snapshot())::xid) AND age({literal(oldest_xid)}::xid)"
-    queries = [
-        f"SELECT c.{changes.row} FROM ({changes.targets(changes.sets(_child_columns(key)))}) AS c"
-        f" WHERE EXISTS ({_live_parent(key)} AND age(p.xmin) {is_new})"
-        for key in keys_to_parents(changes)
-    ]
-    if changes.has(Action.UPDATE):
-        is_updated = f"x.action = 'update' AND {changes.active()}"
-        queries.append(f"SELECT x.n FROM {changes.with_live()} WHERE {is_updated} AND age(l.xmin) {is_new}")
-    return " UNION ".join(queries)
+def with_new_parent(changes: Changes, key: ForeignKey, is_new: str) -> str:
+    """Return the query for the changes that would refer to a live row `p` which meets a condition."""
+    referring = changes.targets(changes.sets(_child_columns(key)))
+    return f"SELECT c.{changes.row} FROM ({referring}) AS c WHERE EXISTS ({_live_parent(key)} AND {is_new})"
 
 
 def keys_to_parents(changes: Changes) -> list[ForeignKey]:
@@ -145,9 +167,11 @@ def _taken_keys(changes: Changes, index: Index) -> Iterator[str]:
     wanted = _keys_of_targets(changes, index, moves)
     leaves = f"SELECT FROM {changes.with_live()} WHERE l.ctid = held.place AND {moves} AND {changes.active()}"
     holder = f"SELECT FROM ({_live_keys(changes, index)}) AS held WHERE {_collide(index, 'held', 't')}"
-    yield _skip(changes, reason, "t.n", f"({wanted}) AS t WHERE EXISTS ({holder} AND NOT EXISTS ({leaves}))")
+    yield _skip(
+        changes, reason, "t.n", f"({wanted}) AS t WHERE EXISTS ({holder} AND NOT EXISTS ({leaves}))", index.columns
+    )
     rival = f"SELECT FROM ({wanted}) AS other WHERE {_collide(index, 'other', 't')} AND other.n <> t.n"
-    yield _skip(changes, reason, "t.n", f"({wanted}) AS t WHERE EXISTS ({rival})")
+    yield _skip(changes, reason, "t.n", f"({wanted}) AS t WHERE EXISTS ({rival})", index.columns)
 
 
 def _missing_parents(
@@ -157,32 +181,38 @@ def _missing_parents(
     number, columns = f"c.{changes.row}", _parent_columns(key)
     is_set = all_of(f"num_nulls(c.{name}) = 0" for name in _child_columns(key))
     referring = f"({changes.targets(changes.sets(_child_columns(key)))}) AS c WHERE {is_set}"
+
+    def skip(reason: str, rows: str) -> str:
+        return _skip(changes, reason, number, rows, _child_columns(key))
+
     for parent in parents:
         if parent.may_set(columns):
             is_parent = all_of(
                 term.test(value(parent.table.column(term.left), "b"), f"c.{term.right}") for term in key.terms
             )
-            skipped = (
-                f"SELECT FROM {parent.relation()} AS x JOIN {parent.schema}.skipped USING (n)"
-                f" WHERE {is_parent} AND {parent.sets(columns)}"
-            )
-            reason = f"it refers to a skipped row of {key.parent}"
-            yield _skip(changes, reason, number, f"{referring} AND EXISTS ({skipped})")
+            places = parent.places(columns)
+            wanted = f"{is_parent} AND {any_of(f'x.changed[{place}]' for place in places)}"
+            sources = [f"{parent.schema}.skipped USING (n) WHERE {wanted}"]
+            if parent.has(Action.UPDATE) and parent.may_update(columns):
+                sources.append(f"{parent.schema}.kept AS k USING (n) WHERE {wanted} AND k.places && ARRAY{places}")
+            for source in sources:
+                rows = f"{referring} AND EXISTS (SELECT FROM {parent.relation()} AS x JOIN {source})"
+                yield skip(f"it refers to a skipped row of {key.parent}", rows)
     for parent in parents:
         if parent.may_set(columns):
             arriving = parent.targets(parent.sets(columns))
             referring += f" AND NOT EXISTS (SELECT FROM ({arriving}) AS p WHERE {_refers(key, 'p', 'c')})"
     if key.parent_root in restarted:
         reason = f"{key.parent} has lost rows since, and may have issued their ids again"
-        yield _skip(changes, reason, number, referring)
+        yield skip(reason, referring)
     if key.parent_root in created:
-        yield _skip(changes, f"{key.parent} was created since, so its ids may mean other rows", number, referring)
+        yield skip(f"{key.parent} was created since, so its ids may mean other rows", referring)
     reason = f"the row of {key.parent} that it refers to is gone"
-    yield _skip(changes, reason, number, f"{referring} AND NOT EXISTS ({_live_parent(key)})")
+    yield skip(reason, f"{referring} AND NOT EXISTS ({_live_parent(key)})")
     for parent in parents:
         if parent.may_take_away(columns):
             leaving = f"SELECT FROM {parent.with_live()} WHERE {_refers(key, 'l', 'c')} AND {_loses(parent, key)}"
-            yield _skip(changes, reason, number, f"{referring} AND EXISTS ({leaving} AND {parent.active()})")
+            yield skip(reason, f"{referring} AND EXISTS ({leaving} AND {parent.active()})")
 
 
 def _staying_children(changes: Changes, key: ForeignKey, child: Changes | None) -> str:
@@ -190,10 +220,10 @@ def _staying_children(changes: Changes, key: ForeignKey, child: Changes | None) 
     staying = f"SELECT FROM ONLY {key.child} AS c WHERE {_refers(key, 'l', 'c')}"
     if child:
         undone = f"{child.matches('c', 'y')} AND {child.sets(_child_columns(key), 'y')} AND {child.active('y')}"
-        staying += f" AND NOT EXISTS (SELECT FROM {child.relation()} AS y WHERE {undone})"
+        staying += f" AND NOT EXISTS (SELECT FROM {child.rows} AS y WHERE {undone})"
     goes = f"({_loses(changes, key)} OR x.action = 'replace' AND NOT {changes.is_as('b')})"
     rows = f"{changes.with_live()} WHERE {goes} AND EXISTS ({staying})"
-    return _skip(changes, f"a row of {key.child} refers to it", "x.n", rows)
+    return _skip(changes, f"a row of {key.child} refers to it", "x.n", rows, _parent_columns(key))
 
 
 def _unwanted_actions(changes: Changes, key: ForeignKey, everything: Mapping[int, Changes]) -> Iterator[str]:
@@ -225,13 +255,25 @@ def _loses(changes: Changes, key: ForeignKey) -> str:
     return f"(x.action = 'remove' OR {changes.sets(_parent_columns(key))} AND {kept} IS NOT TRUE)"
 
 
-def _skip(changes: Changes, reason: str, number: str, rows: str) -> str:
-    insert = f"INSERT INTO {changes.schema}.skipped"
-    return f"{insert} SELECT {number}, {literal(reason)} FROM {rows} ON CONFLICT DO NOTHING"
+def _skip(changes: Changes, reason: str, number: str, rows: str, columns: Sequence[str] = ()) -> str:
+    """Return the statement that skips some rows. An update that sets one of the `columns` only loses those."""
+    skip, found = f"INSERT INTO {changes.schema}.skipped", f"SELECT {number} AS n FROM {rows}"
+    is_plain = columns and not any(changes.table.column(name).generated for name in columns)
+    if not (is_plain and changes.has(Action.UPDATE)):
+        return f"{skip} SELECT n, {literal(reason)} FROM ({found}) AS found ON CONFLICT DO NOTHING"
+    places = f"ARRAY(SELECT place FROM unnest(ARRAY{changes.places(columns)}) AS place WHERE x.changed[place])"
+    return (
+        f"WITH found AS (SELECT x.n, x.action = 'update' AND {changes.sets(columns)} AS is_partial, {places} AS places"
+        f" FROM {changes.rows} AS x WHERE x.n IN ({found}) AND {changes.active()}),"
+        f" whole AS ({skip} SELECT n, {literal(reason)} FROM found WHERE NOT is_partial)"
+        f" INSERT INTO {changes.schema}.kept AS k SELECT n, places, {literal(reason)} FROM found WHERE is_partial"
+        " ON CONFLICT (n) DO UPDATE SET places = k.places || excluded.places,"
+        " reason = k.reason || '; ' || excluded.reason"
+    )
 
 
 def _other_indexes(changes: Changes) -> list[Index]:
-    return [each for each in changes.table.indexes if each.is_exclusion or not each.is_primary]
+    return [each for each in changes.table.indexes if each.is_exclusion or not each.is_key]
 
 
 def _moves(changes: Changes, index: Index) -> str:

@@ -1,12 +1,13 @@
 """The text of the SQL file of an undo; `sql/undo.sql` is its frame. Pure."""
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from haop.backup.identifiers import format_table_name
 from haop.clients.postgres.connection import query
-from haop.restore.rows import conflicts, writes
+from haop.model.text import one_line
+from haop.restore.rows import conflicts, doubts, writes
 from haop.restore.rows.changes import Action, Changes
 from haop.restore.rows.reuse import Position, Reuse
 from haop.restore.rows.tables import Description
@@ -14,9 +15,18 @@ from haop.restore.tables.move_back_file import dollar_quote, frame_fields, liter
 
 _FEW_ROWS = 5_000  # the changes have no index, so with more of them a nested loop could take for ever
 _TO_CHECK = (
-    "These rows, or the rows that they refer to, were written after this file, or during a transaction that was still "
-    "open when the file was made. An edit is no problem. If a new row has got the key of a deleted row, as after "
-    "setval, the undo takes it for the deleted row: correct that by hand."
+    "These rows, or the rows that they refer to, were written since the plan, and their table may have lost rows "
+    "meanwhile. An edit is no problem. If a new row has got the key of a deleted row, as after setval, the undo takes "
+    "it for the deleted row: correct that by hand."
+)
+_OLD_VALUES = (
+    "Later work has written these rows, so an equal value is no proof of an undo, and that column was left as it is. "
+    "A value that was corrected by hand is right. A counter that fell with the mistake and rose again is still wrong: "
+    "correct it by hand."
+)
+FOREIGN_KEYS_ONLY = (
+    "haop knows only the relations that foreign keys declare: a row that returns may refer to a skipped row in another "
+    "way, as by a path or an undeclared id, and would then belong to the later row that has taken its place"
 )
 
 
@@ -24,7 +34,7 @@ _TO_CHECK = (
 class Undo:
     """The plan from which the file is written."""
 
-    commits: str
+    title: str
     schema: str
     changes: Sequence[Changes]  # of the tables that have any
     description: Description
@@ -33,15 +43,20 @@ class Undo:
     files_query: str
     positions: Sequence[Position]  # the file refuses if a sequence is behind
     oldest_xid: str  # `reuse` knows the work of all earlier transactions
+    deletes: Mapping[int, str]  # of `reuse.deletes`, at that time
     owner: str  # of the tables; all code runs as this role
     needs_superuser: bool  # as the login
     search_path: str  # as SQL; for the bodies of the functions that checks and indexes call
+    first: Sequence[str] = ()  # statements that run before the search for conflicts
+    mark: str | None = None  # the comment by which `earlier.py` finds this undo
+    undo_xids: Sequence[str] = ()  # of earlier undos of the same commits
 
 
 def render(undo: Undo, major: int) -> str:
     """Return the SQL file for psql that takes back the changes."""
     statements = _statements(undo, major, ":'skip_conflicts'", "\\gset")
-    return query("restore/rows/for_psql").format(commits=undo.commits, schema=undo.schema, transaction=statements)
+    fields = {"title": one_line(undo.title), "schema": undo.schema, "foreign_keys_only": FOREIGN_KEYS_ONLY}
+    return query("restore/rows/for_psql").format(transaction=statements, **fields)
 
 
 def transaction(undo: Undo, major: int, *, skips_conflicts: bool) -> str:
@@ -55,7 +70,8 @@ def _statements(undo: Undo, major: int, may_skip: str, keep_result: str) -> str:
     losing = [each for each in changes if each.has(Action.UPDATE, Action.REMOVE, Action.REPLACE)]
     restarted, created = undo.reuse.restarted, undo.reuse.created
     fields = {
-        "commits": undo.commits,
+        "title": literal(undo.title),
+        "mark": literal(undo.mark) if undo.mark else "NULL",
         "schema": undo.schema,
         **frame_fields(undo.schema, undo.owner, "undo", may_skip),
         "keep_result": keep_result,
@@ -70,12 +86,13 @@ def _statements(undo: Undo, major: int, may_skip: str, keep_result: str) -> str:
         "files": literal(undo.files),
         "files_query": literal(undo.files_query),
         "positions": literal(json.dumps([each._asdict() for each in undo.positions])),
+        "first": _block(1, map(_execute, [*undo.first, *filter(None, map(writes.fill_new_columns, changes))])),
         "own_conflicts": _block(
             1, (_execute(text) for each in changes for text in conflicts.of_own_rows(each, restarted))
         ),
         "further_conflicts": _block(2, map(_execute, conflicts.among_rows(by_oid, restarted, created))),
         "reports": _block(1, (line for each in changes for line in _report(each))),
-        "rows_to_check": _block(2, (line for each in changes for line in _warning(each, undo.oldest_xid))),
+        "doubts": _block(2, (line for each in changes for line in _warnings(each, undo))),
         "writes": _block(2, _writes(changes)),
     }
     return query("restore/rows/undo").format(quote=dollar_quote("".join(fields.values()), "body"), **fields)
@@ -102,21 +119,28 @@ def _report(changes: Changes) -> Iterator[str]:
     yield "END IF;"
 
 
-def _warning(changes: Changes, oldest_xid: str) -> Iterator[str]:
-    """Yield the lines that store and name the rows whose key, or whose parent's key, may have been reused."""
-    if not (numbers := conflicts.rows_to_check(changes, oldest_xid)):
-        return
-    name, shown = literal(str(changes.table)), literal(format_table_name((changes.schema, f"{changes.stem}_to_check")))
-    yield "BEGIN"
-    yield f"    EXECUTE {literal(f'SELECT count(*) FROM ({numbers}) AS found')} INTO known;"
-    yield "    IF known > 0 THEN"
-    yield f"        {_execute(writes.keep_to_check(changes, numbers))}"
-    yield f"        RAISE WARNING '%: rows to check: %; see: TABLE %;', {name}, known, {shown}"
-    yield f"            USING HINT = {literal(_TO_CHECK)};"
-    yield "    END IF;"
-    yield "EXCEPTION WHEN insufficient_privilege THEN"  # a grant of single columns leaves out xmin
-    yield f"    RAISE WARNING '%: cannot tell whether a key was reused after this file: %', {name}, SQLERRM;"
-    yield "END;"
+def _warnings(changes: Changes, undo: Undo) -> Iterator[str]:
+    """Yield the lines that store and name the rows which the undo cannot vouch for."""
+    if numbers := doubts.old_values(changes, undo.undo_xids):
+        yield from _warning(
+            changes, numbers, "old_values", "rows in which a column has its old value again", _OLD_VALUES
+        )
+    if numbers := doubts.rows_to_check(changes, undo.oldest_xid, undo.deletes):
+        name = literal(str(changes.table))
+        yield "BEGIN"
+        yield from (f"    {line}" for line in _warning(changes, numbers, "to_check", "rows to check", _TO_CHECK))
+        yield "EXCEPTION WHEN insufficient_privilege THEN"  # a grant of single columns leaves out xmin
+        yield f"    RAISE WARNING '%: cannot tell whether a key was reused after this file: %', {name}, SQLERRM;"
+        yield "END;"
+
+
+def _warning(changes: Changes, numbers: str, suffix: str, what: str, hint: str) -> Iterator[str]:
+    name, shown = literal(str(changes.table)), literal(format_table_name((changes.schema, f"{changes.stem}_{suffix}")))
+    yield f"EXECUTE {literal(f'SELECT count(*) FROM ({numbers}) AS found')} INTO known;"
+    yield "IF known > 0 THEN"
+    yield f"    {_execute(writes.keep_earlier(changes, suffix, numbers))}"
+    yield f"    RAISE WARNING '%: {what}: %; see: TABLE %;', {name}, known, {shown} USING HINT = {literal(hint)};"
+    yield "END IF;"
 
 
 def _writes(everything: Sequence[Changes]) -> Iterator[str]:

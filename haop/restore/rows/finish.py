@@ -12,12 +12,12 @@ from haop.restore.preflight import Preflight
 from haop.restore.rows import file
 from haop.restore.rows.conflicts import keys_to_parents
 from haop.restore.rows.file import Undo
-from haop.restore.rows.restore import Prepared
-from haop.restore.rows.scope import Scope
+from haop.restore.rows.prepare import Prepared
+from haop.restore.rows.work import Work
 from haop.system.progress import Progress
 
 _SAME_ROWS = (
-    "if its ids still mean the same rows, as after a restore of that table: drop the foreign keys that refer to it, "
+    "if its ids still mean the same rows, as after a reload of that table: drop the foreign keys that refer to it, "
     "repeat this command, run the undo, and add the keys again"
 )
 
@@ -31,11 +31,9 @@ class Undone:
     counts: list[str]  # a sentence for each table that has changed
 
 
-def doubts(scope: Scope, prepared: Prepared) -> Iterator[Remark]:
+def doubts(work: Work, prepared: Prepared) -> Iterator[Remark]:
     """Yield what an undo will not bring back, and where it may take a new row for a lost one."""
-    if prepared.gone:
-        message = f"{', '.join(prepared.gone)} was dropped or detached since, so its rows are not part of the undo"
-        yield Remark(Verdict.MISSING, message, scope.table_restore(scope.tables.values()))
+    yield from prepared.remarks
     if not (undo := prepared.undo):
         return
     keys = [key for each in undo.changes for key in keys_to_parents(each)]
@@ -51,12 +49,12 @@ def doubts(scope: Scope, prepared: Prepared) -> Iterator[Remark]:
             f"{', '.join(names)} has lost rows since; if new rows got their keys, as after setval or from a fixture, "
             "the undo would take those new rows for the lost ones"
         )
-        hint = "compare with the earlier rows, best before the undo: " + scope.table_restore(names)
+        hint = "compare with the earlier rows, best before the undo: " + work.table_restore(names)
         yield Remark(Verdict.UNKNOWN, message, hint)
 
 
 def run(
-    cluster: Cluster, scope: Scope, undo: Undo, checks: Preflight, progress: Progress, *, skips_conflicts: bool
+    cluster: Cluster, database: str, undo: Undo, checks: Preflight, progress: Progress, *, skips_conflicts: bool
 ) -> Undone:
     """Run the undo in one transaction. Conflicts stop it, unless it `skips_conflicts`.
 
@@ -64,10 +62,10 @@ def run(
         HaopError: it has failed, and no row has changed.
     """
     transaction = file.transaction(undo, cluster.project.spec.postgres, skips_conflicts=skips_conflicts)
-    with audited(cluster.project, "restore table") as outcome, progress.step(f"undo {undo.commits}") as say:
-        applied = apply.run(cluster, scope.database, undo, transaction, undo.schema, say=say)
+    with audited(cluster.project, "restore table") as outcome, progress.step(f"undo {undo.title}") as say:
+        applied = apply.run(cluster, database, undo, transaction, undo.schema, say=say)
         is_stopped = "undone" not in applied.tables
-        outcome.detail = f"undo of {undo.commits} in {scope.database}: {'conflicts' if is_stopped else 'applied'}"
+        outcome.detail = f"undo of {undo.title} in {database}: {'conflicts' if is_stopped else 'applied'}"
     names = (f"{each.stem}_conflicts" for each in undo.changes)
     conflicts = [format_table_name((undo.schema, name)) for name in names if name in applied.tables]
     if is_stopped:
@@ -75,8 +73,8 @@ def run(
     for warning in applied.warnings:
         checks.unknown(warning.message, warning.hint)
     if conflicts:
-        hint = f"copy the rows that you need from {', '.join(conflicts)}"
-        checks.missing("the rows that conflict with later work were skipped, and are not undone", hint)
+        hint = f"copy the rows and values that you need from {', '.join(conflicts)}"
+        checks.missing("the rows and columns that conflict with later work were skipped, and are not undone", hint)
     # The file's own sentences have the counts: to read them from its tables could run the owner's code.
     tables = tuple(f"{each.table}: " for each in undo.changes)
     said = (each.message for each in applied.notices if not each.is_warning)

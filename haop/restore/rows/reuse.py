@@ -14,6 +14,7 @@ from haop.backup.changes import listing
 from haop.backup.changes.model import Kind, Query, TableName
 from haop.clients.postgres.connection import BoundedConnection, query
 from haop.core.cluster import Cluster
+from haop.model.lsn import Lsn
 from haop.restore.rows.scope import Scope
 from haop.restore.rows.tables import members_query
 from haop.system.progress import Progress
@@ -43,6 +44,14 @@ class Marks(NamedTuple):
     def is_rewritten_in(self, later: "Marks") -> bool:
         """Return whether the table, or one of its partitions, has got a new file."""
         return bool({*self.files} - {*later.files})
+
+
+class Then(NamedTuple):
+    """The state before the commits."""
+
+    marks: Mapping[int, Marks]
+    restored: Collection[int]  # the tables that haop has brought back since; their new files and sequences show nothing
+    stop: Lsn  # its last record of WAL
 
 
 class Position(NamedTuple):
@@ -82,6 +91,26 @@ def positions(link: BoundedConnection, tables: Collection[int], role: str) -> li
     return found
 
 
+def deletes_query(oid: str) -> str:
+    """Return the query for a text that changes when a table or one of its partitions loses a row; NULL if unknown.
+
+    A session reports its counts within ten seconds. A reset or a restart, and so a failover, changes the text too.
+    """
+    return (
+        "SELECT concat_ws(' ', sum(pg_stat_get_tuples_deleted(relid)), extract(epoch FROM pg_postmaster_start_time()),"
+        " extract(epoch FROM pg_stat_get_db_stat_reset_time("
+        "(SELECT oid FROM pg_database WHERE datname = current_database()))))"
+        f" FROM (SELECT {oid}::oid UNION SELECT relid FROM pg_partition_tree({oid}::oid)) AS tree (relid)"
+        " HAVING current_setting('track_counts')::boolean"
+    )
+
+
+def deletes(link: BoundedConnection, tables: Collection[int]) -> dict[int, str]:
+    """Return the results of `deletes_query` by table."""
+    statement = f"SELECT whole::bigint, ({deletes_query('whole')}) FROM unnest(%s::oid[]) AS whole"
+    return dict(link.execute(statement.encode(), [[*tables]]).fetchall())
+
+
 def _sequences_query() -> str:
     """Return the query for each table's sequences. A partition's own sequence also counts for the whole table."""
     sequences = query("restore/rows/table_sequences")
@@ -100,31 +129,40 @@ def find(
     link: BoundedConnection,
     scope: Scope,
     *,
-    then: Mapping[int, Marks],
+    then: Then,
     now: Mapping[int, Marks],
     matched: Collection[int],
     progress: Progress,
 ) -> Reuse:
     """Examine the tables of an undo, and their parents. In the `matched` tables it knows live rows by key alone."""
-    existing = then.keys() & now.keys()
-    reset = {oid for oid in existing if then[oid].is_restarted_in(now[oid])}
-    rewritten = {oid for oid in existing if then[oid].is_rewritten_in(now[oid])}
+    restored = now.keys() & then.restored
+    existing = (then.marks.keys() & now.keys()) - restored
+    reset = {oid for oid in existing if then.marks[oid].is_restarted_in(now[oid])}
+    rewritten = {oid for oid in existing if then.marks[oid].is_rewritten_in(now[oid])}
     restarted = reset & rewritten
-    unsure = (reset | rewritten | existing.intersection(matched)) - restarted
+    unsure = (reset | rewritten | (existing | restored).intersection(matched)) - restarted
     names = {oid: (schema, name) for oid, schema, name in link.execute(_NAMES, [[*unsure]])}
     lost = set()
-    for oid, is_emptied in _losses(cluster, link, scope, names, progress) if names else ():
+    for oid, is_emptied in _losses(cluster, link, scope, names, then.stop, progress=progress) if names else ():
         lost.add(oid)
         if is_emptied or oid in reset:
             restarted.add(oid)
-    return Reuse(restarted, now.keys() - existing, sorted(names[oid] for oid in lost - restarted))
+    return Reuse(restarted, now.keys() - then.marks.keys(), sorted(names[oid] for oid in lost - restarted))
 
 
 def _losses(
-    cluster: Cluster, link: BoundedConnection, scope: Scope, names: Mapping[int, TableName], progress: Progress
+    cluster: Cluster,
+    link: BoundedConnection,
+    scope: Scope,
+    names: Mapping[int, TableName],
+    before: Lsn,
+    *,
+    progress: Progress,
 ) -> Iterable[tuple[int, bool]]:
     """Return the tables that may have lost rows which the undo does not bring back, and whether they lost all."""
-    roots = {oid: root for oid, root, _ in link.execute(members_query(names).encode())} | {oid: oid for oid in names}
+    roots = {oid: root for oid, root, *_ in link.execute(members_query(names).encode())} | {oid: oid for oid in names}
+    roots |= {oid: scope.live_oid(oid) for oid in scope.with_earlier_oids(names)}
+    intact = {oid for oid, each in scope.successors.items() if each.stop >= before}  # with all rows of that state
     wanted = Query(since=scope.began - _MARGIN, database=scope.database, tables=[*names.values()])
     losses = set[tuple[int, bool]]()
     with listing.find(cluster, wanted, progress) as found:
@@ -133,9 +171,11 @@ def _losses(
         for change in found.changes:
             if change.kind not in _LOSSES or change.undone or change.commit.lsn < scope.commits.first.lsn:
                 continue
+            if change.kind is Kind.DROPPED and change.oid in intact:
+                continue
             if change.oid not in roots:
                 if change.table:  # a partition that is gone
                     losses |= {(oid, False) for oid in names}
             elif (root := roots[change.oid]) not in scope.tables or change.commit.lsn > scope.commits.last.lsn:
-                losses.add((root, change.kind is Kind.TRUNCATED and change.oid == root))
+                losses.add((root, change.kind is Kind.TRUNCATED and scope.live_oid(change.oid or 0) == root))
     return losses

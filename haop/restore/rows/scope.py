@@ -1,19 +1,20 @@
 """Chooses the tables of an undo from the commits of its range, and counts the commits that are no mistakes. Pure."""
 
-import shlex
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from haop.backup.changes.bursts import Burst, is_modest, main_write
-from haop.backup.changes.model import Change, Kind, TableName, Transaction
-from haop.backup.changes.ways_back import copy_before
+from haop.backup.changes.model import LARGE_OBJECTS, Kind, TableName, Transaction
 from haop.backup.commit import Commit, CommitRange
 from haop.backup.identifiers import format_table_name
 from haop.errors import Refused
-from haop.model.hint import Hint
+from haop.restore.rows.work import Work, name_of, named
+from haop.restore.tables.successors import Successor
+
+_Value = TypeVar("_Value")
 
 _LISTING = "haop backup changes"
 _FITTING = f"for the command that fits: {_LISTING}"
@@ -32,6 +33,7 @@ class Request:
     commits: CommitRange
     tables: Sequence[TableName] = ()  # none: all that the commits changed
     database: str | None = None  # None: that of the commits
+    only_deletes: bool = False  # only the commits of the range that deleted rows
 
 
 @dataclass(slots=True)
@@ -49,55 +51,99 @@ class Commits:
         return ", ".join([*map(str, self.first), *["..."] * (self.count > len(self.first))])
 
 
-class _Unnamed(str):
-    """Stands in a sentence for a table whose name was not recorded. No command can take it."""
-
-    __slots__ = ()
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scope:
-    """The tables that an undo compares. Partitions and children count for their topmost parent."""
+class Scope(Work):
+    """The tables that an undo compares, and the commits that it takes back."""
 
     commits: CommitRange
     began: datetime  # the time of the first commit
-    database: str
-    is_default_database: bool
-    tables: Mapping[int, str]  # by OID, with the names that they had then
-    renewed: Collection[int]  # a key that is there before and after belongs to two different rows
-    doubtful: Collection[int]  # the renewed tables in which such a key may also belong to one updated row
+    ended: datetime  # of the last one
+    only_deletes: bool
+    unlinked: int  # large objects
+    deleted: Mapping[int, int]  # by table: how many rows the commits have deleted
+    mixed: Mapping[int, Collection[Kind]]  # of `staying`: the kinds of writes that the undone commits have made too
     emptied_others: Mapping[int, str]  # the tables that lost rows, and that --table leaves out
     others: Mapping[frozenset[Kind], Commits]  # the other commits that changed these tables, by what they did there
     repairs: Commits  # haop's own undos and moves back that changed these tables; in a range, they are other commits
     remarks: Sequence[str]
+    # The tables that haop has brought back, by their earlier OIDs. The other fields have the live ones.
+    successors: Mapping[int, Successor] = field(default_factory=dict)
 
     @property
     def other_commits(self) -> int:
         return sum(each.count for each in self.others.values())
 
-    def table_restore(self, names: Iterable[str]) -> str:
-        """Return the command that restores these tables as they were before the commits; without a name, a copy."""
-        tables = [*names]
-        if _named(tables) != tables:
-            return f"haop {copy_before(self.commits.first)}"
-        return self._command("restore", "table", *sorted(tables), "--before", str(self.commits.first))
+    def live_oid(self, oid: int) -> int:
+        """Return the OID that a table has today."""
+        return self.successors[oid].oid if oid in self.successors else oid
+
+    def with_earlier_oids(self, tables: Collection[int]) -> set[int]:
+        """Return the OIDs of some live tables, with those that they had before haop brought them back."""
+        return {*tables, *(oid for oid, each in self.successors.items() if each.oid in tables)}
+
+    def with_successors(self, successors: Mapping[int, Successor]) -> "Scope":
+        """Return the scope for a database in which haop has brought back some tables."""
+        scope = replace(self, successors=successors)
+
+        def live(by_table: Mapping[int, _Value]) -> dict[int, _Value]:
+            return {scope.live_oid(oid): value for oid, value in by_table.items()}
+
+        return replace(
+            scope,
+            tables=live(self.tables),
+            renewed={*map(scope.live_oid, self.renewed)},
+            doubtful={*map(scope.live_oid, self.doubtful)},
+            staying=live(self.staying),
+            deleted=live(self.deleted),
+            mixed=live(self.mixed),
+        )
 
     def undo_of(self, names: Iterable[str]) -> str:
         """Return the command that undoes the commits only in these tables, as far as they have names."""
-        named = _named(names)
-        return self._undo(named) if named else _LISTING
+        known = named(names)
+        return self._undo(known) if known else _LISTING
 
     def undo_with(self, names: Iterable[str]) -> str:
         """Return the command that undoes the commits in these tables, too; in all, if one has no name."""
         tables = [*self.tables.values(), *names]
-        return self._undo(tables if _named(tables) == tables else ())
+        return self._undo(tables if named(tables) == tables else ())
 
     def _undo(self, names: Iterable[str]) -> str:
-        return self._command("undo", str(self.commits), *(word for name in sorted(names) for word in ("--table", name)))
+        tables = (word for name in sorted(names) for word in ("--table", name))
+        return self.command("undo", str(self.commits), *["--only-deletes"] * self.only_deletes, *tables)
 
-    def _command(self, *words: str) -> str:
-        database = [] if self.is_default_database else ["--database", self.database]
-        return Hint(shlex.join(["haop", *words, *database]), "restore")
+
+class _Sieve:
+    """Passes the commits of an undo on, and sums up what they have deleted, and what the others have written."""
+
+    def __init__(self, request: Request) -> None:
+        self._request = request
+        self.deleted = Counter[tuple[str | None, int | None]]()  # by database and table, as is `staying`
+        self.staying: dict[tuple[str | None, int | None], set[Kind]] = defaultdict(set)
+        self.ended: datetime | None = None
+        self.unlinked = Counter[str | None]()  # large objects, by database
+
+    def passing(self, transactions: Iterable[Transaction]) -> Iterator[Transaction]:
+        request = self._request
+        for whole in transactions:
+            each = replace(whole, changes=[change for change in whole.changes if change.table != LARGE_OBJECTS])
+            self.unlinked[each.database] += sum(one.rows or 0 for one in whole.changes if one.table == LARGE_OBJECTS)
+            if not each.changes:
+                continue
+            losses = [change for change in each.changes if change.kind in {Kind.DELETED, Kind.TRUNCATED}]
+            if request.only_deletes and not any(
+                change.table in request.tables or not request.tables for change in losses
+            ):
+                for change in each.changes:
+                    self.staying[each.database, change.oid].add(change.kind)
+                continue
+            self.ended = each.time
+            for change in losses:
+                self.deleted[each.database, change.oid] += change.rows or 1
+            if request.only_deletes:  # all of them are the mistake, however small
+                yield replace(each, changes=[replace(change, is_minor=False) for change in each.changes])
+            else:
+                yield each
 
 
 class _Effect(NamedTuple):
@@ -126,17 +172,22 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
     burst, so an update in it, and all that follows a leading update, may be another session's and counts too.
     A repair by haop always counts, unless it is the only commit.
 
+    With `only_deletes`, the mistake is every commit that deleted rows, and the writes of the others stay.
+
     Raises:
         Refused: the commits changed no rows, or also the tables themselves.
     """
-    database, names, own, others, repairs, burst = _read(request, transactions)
+    sieve = _Sieve(request)
+    database, names, own, others, repairs, burst = _read(request, sieve.passing(transactions))
+    if request.only_deletes:
+        others = repairs
     rows = {effect.oid for effect in own if effect.kind.is_of_rows}
     if request.tables:
         rows = _requested(request, names, {effect.oid for effects in (own, *others) for effect in effects})
     else:
         while cascades := _cascades(others, rows) - rows:
             rows |= cascades
-    others = _touching(others, rows) or _touching(_leading_update(burst), rows)
+    others = _touching(others, rows) or ({} if request.only_deletes else _touching(_leading_update(burst), rows))
     repairing = Commits()
     for commits in _by_kinds(repairs, rows).values():
         repairing.add(commits)
@@ -144,9 +195,18 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
     for effect in own.union(*others):
         kinds[effect.oid].add(effect.kind)
     emptied = {oid for oid, found in kinds.items() if found & {Kind.DELETED, Kind.TRUNCATED, Kind.DROPPED}}
+    staying = {oid: sieve.staying[database, oid] for oid in rows if oid and (database, oid) in sieve.staying}
     scope = Scope(
+        title=str(request.commits),
+        before=request.commits.first,
         commits=request.commits,
         began=burst.first.time,
+        ended=sieve.ended or burst.last.time,
+        only_deletes=request.only_deletes,
+        unlinked=sieve.unlinked[database],
+        deleted={oid: count for oid in rows if oid and (count := sieve.deleted[database, oid])},
+        staying=staying,
+        mixed={oid: both for oid, found in staying.items() if (both := found & kinds[oid])},
         database=database,
         is_default_database=database == default_database,
         tables={oid: names[oid] for oid in rows if oid},
@@ -158,6 +218,7 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
         remarks=[*_of_sessions(burst), *([] if request.tables else _remarks(own, others, rows, names))],
     )
     changed = {effect for effect in own.union(*others) if effect.oid in rows or (effect in own and not request.tables)}
+    changed |= {_Effect(oid, kind) for oid, found in staying.items() for kind in found}
     _require_only_rows(scope, changed, names)
     return scope
 
@@ -191,7 +252,7 @@ def _read(request: Request, transactions: Iterable[Transaction]) -> _Range:
         # A table that was created in the range has no earlier rows to go back to.
         changes = [change for change in each.changes if change.created < first.position]
         for change in changes:
-            names.setdefault(change.oid, _name(change))
+            names.setdefault(change.oid, name_of(change))
         effects = frozenset(_Effect(change.oid, change.kind) for change in changes)
         is_continuing = False
         if is_end or (each.is_listed and not each.is_repair):
@@ -206,7 +267,8 @@ def _read(request: Request, transactions: Iterable[Transaction]) -> _Range:
         if each.is_repair:
             repairs.setdefault(effects, Commits()).add(Commits(1, [each.commit]))
     if not (database and burst):
-        raise Refused(f"{request.commits} changed no rows in the database {database}", hint=_FITTING)
+        what, where = "deleted" if request.only_deletes else "changed", f" in the database {database}" * bool(database)
+        raise Refused(f"{request.commits} {what} no rows{where}", hint=_FITTING)
     return _Range(database, names, own, others, repairs, burst)
 
 
@@ -232,21 +294,12 @@ def _of_sessions(burst: Burst) -> list[str]:
     return [f"{commits} may be of several sessions: check that all rows which the undo counts should return"]
 
 
-def _name(change: Change) -> str:
-    name = change.table or change.earlier_name
-    return format_table_name(name) if name else _Unnamed(f"the table with the OID {change.oid or 'unknown'}")
-
-
-def _named(names: Iterable[str]) -> list[str]:
-    return [each for each in names if not isinstance(each, _Unnamed)]
-
-
 def _requested(request: Request, names: Mapping[int | None, str], changed: Collection[int | None]) -> set[int | None]:
     wanted = [*map(format_table_name, request.tables)]
     known = sorted({names[oid] for oid in changed})
     if missing := [name for name in wanted if name not in known]:
         hint = f"changed tables: {', '.join(known) or 'none in this database'}"
-        if _named(known) != known:
+        if named(known) != known:
             hint = "a changed table has no recorded name; leave out --table"
         raise Refused(f"{request.commits} did not change {', '.join(missing)}", hint=hint)
     return {oid for oid in changed if names[oid] in wanted}

@@ -23,6 +23,9 @@ class Column:
     is_fixed: bool  # GENERATED ALWAYS AS IDENTITY, which UPDATE cannot set
     generated: str | None
     is_virtual: bool
+    # For a row that is older than the column. It is the value that ADD COLUMN gave the other rows, if PostgreSQL still
+    # knows that: Django drops the default right afterwards.
+    default: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +53,7 @@ class Index:
     """A unique index, or that of an exclusion constraint."""
 
     name: str
-    is_primary: bool
+    is_key: bool  # the primary key, or the index that serves as one
     is_exclusion: bool
     is_immediate: bool  # checked for each row, not at the end of the statement
     are_nulls_equal: bool
@@ -91,14 +94,13 @@ class Table:
 
     oid: int
     root: int  # the table for which its changes are listed
-    shape: str  # the checksum of `sql/members.sql`
     schema: str
     name: str
     sql_name: str
     owner: str
     columns: Sequence[Column]
     indexes: Sequence[Index]
-    checks: Sequence[tuple[str, str]]  # name and expression
+    checks: Sequence[tuple[str, str, Sequence[str]]]  # name, expression and columns
     parents: Sequence[ForeignKey]
     children: Sequence[ForeignKey]
     sequences: Sequence[Counter]
@@ -108,11 +110,11 @@ class Table:
 
     @property
     def key(self) -> Sequence[Term]:
-        """The parts of the primary key; none if the table has no such key."""
+        """The parts of the primary key, or else of a unique index on NOT NULL columns; none if it has neither."""
         for index in self.indexes:
-            if index.is_primary and index.is_exclusion:  # WITHOUT OVERLAPS
+            if index.is_key and index.is_exclusion:  # WITHOUT OVERLAPS
                 return [replace(term, operator="=") for term in index.terms]
-            if index.is_primary:
+            if index.is_key:
                 return index.terms
         return ()
 

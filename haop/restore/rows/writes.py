@@ -4,16 +4,34 @@ from collections.abc import Iterator, Sequence
 
 from haop.restore.rows import conflicts
 from haop.restore.rows.changes import ROWS_PER_TABLE, Action, Changes, any_of, value
+from haop.restore.tables.move_back_file import literal
+
+
+def fill_new_columns(changes: Changes) -> str | None:
+    """Return the statement that gives returning rows the defaults of the columns that are younger than they are.
+
+    Each default is computed once, because it may be random. Unlike an UPDATE, ALTER TABLE needs no replica identity.
+    """
+    table = changes.table
+    identities = {each.column: f"nextval({literal(each.sequence)})" for each in table.sequences}
+    parts = [
+        f"ALTER b{each.number} TYPE {each.stored_as or 'text'}"
+        + (f" COLLATE {each.collation}" if each.stored_as and each.collation else "")
+        + f" USING CASE action WHEN 'return' THEN ({default})::{each.type}::{each.stored_as or 'text'} END"
+        for each in table.writable
+        if each.name in changes.migration.added and (default := each.default or identities.get(each.name))
+    ]
+    return f"ALTER TABLE {changes.relation()} {', '.join(parts)}" if parts and changes.has(Action.RETURN) else None
 
 
 def count_conflicts(changes: Changes) -> str:
     """Return the query for the number of a table's conflicts."""
     first = changes.number * ROWS_PER_TABLE
-    return f"SELECT count(*) FROM {changes.schema}.skipped WHERE n BETWEEN {first} AND {first + ROWS_PER_TABLE - 1}"
+    return f"SELECT count(*) FROM {_conflicts(changes)} WHERE n BETWEEN {first} AND {first + ROWS_PER_TABLE - 1}"
 
 
 def keep_conflicts(changes: Changes) -> str:
-    """Return the statement that stores the skipped rows as they were before the commits; an inserted one as after."""
+    """Return the statement that stores the rows with conflicts as before the commits; an inserted one as after."""
     table = changes.table
     columns = ", ".join(
         f"CASE x.action WHEN 'remove' THEN x.a{each.number} ELSE x.b{each.number} END AS {each.name}"
@@ -22,7 +40,7 @@ def keep_conflicts(changes: Changes) -> str:
     return (
         f"{changes.create('conflicts')} AS SELECT x.action AS {table.free_name('haop_undo')},"
         f" reason AS {table.free_name('haop_conflict')}, {columns}"
-        f" FROM {changes.relation()} AS x JOIN {changes.schema}.skipped USING (n) ORDER BY n"
+        f" FROM {changes.relation()} AS x JOIN {_conflicts(changes)} USING (n) ORDER BY n"
     )
 
 
@@ -38,11 +56,11 @@ def keep_replaced(changes: Changes) -> str | None:
     )
 
 
-def keep_to_check(changes: Changes, numbers: str) -> str:
+def keep_earlier(changes: Changes, suffix: str, numbers: str) -> str:
     """Return the statement that stores the rows of the query `numbers` as they were before the commits."""
     columns = ", ".join(f"x.b{each.number} AS {each.name}" for each in changes.table.stored)
     return (
-        f"{changes.create('to_check')} AS SELECT {columns}"
+        f"{changes.create(suffix)} AS SELECT {columns}"
         f" FROM {changes.relation()} AS x WHERE x.n IN ({numbers}) ORDER BY x.n"
     )
 
@@ -82,6 +100,14 @@ def advance_sequences(changes: Changes) -> Iterator[str]:
         )
 
 
+def _conflicts(changes: Changes) -> str:
+    """Return the FROM item with the number and the reason of each row that has a conflict."""
+    return (
+        f"(SELECT n, coalesce(s.reason, k.reason) AS reason FROM {changes.schema}.skipped AS s"
+        f" FULL JOIN {changes.schema}.kept AS k USING (n)) AS found"
+    )
+
+
 def _counts(changes: Changes) -> list[str]:
     """Return the numbers of the rows that have returned, were changed back, and were removed."""
     deleted, updated, inserted = (
@@ -110,7 +136,7 @@ def _update(changes: Changes, earlier: str) -> str | None:
         for each in columns
     )
     return (
-        f"UPDATE ONLY {changes.table.sql_name} AS l SET {values} FROM {changes.relation()} AS x"
+        f"UPDATE ONLY {changes.table.sql_name} AS l SET {values} FROM {changes.rows} AS x"
         f" WHERE {changes.matches()} AND {_differs(changes)} AND {changes.active()}"
         f" AND NOT EXISTS (SELECT FROM {changes.schema}.rewritten AS r WHERE r.n = x.n) AND {earlier} RETURNING 1"
     )

@@ -43,6 +43,7 @@ class Item:
     schema: str  # the new one
     name: str
     home: str  # the former schema
+    oid: int = 0  # the former one
     arguments: tuple[Argument, ...] = ()
     owner: str = ""  # the former one
     asked: bool = False  # requested by the operator; else a dependency

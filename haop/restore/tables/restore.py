@@ -25,7 +25,7 @@ from haop.model.service import Endpoint
 from haop.restore.checks import deployment, publications, room
 from haop.restore.outcome import Check, Remark
 from haop.restore.preflight import Preflight
-from haop.restore.tables import load, move_back, move_back_file, originals
+from haop.restore.tables import load, move_back, move_back_file, originals, successors
 from haop.restore.tables.load import Loaded, Loader
 from haop.restore.tables.manifest import Item, Manifest, TableDump, has_database, live_names, script_arguments
 from haop.restore.tables.move_back import MoveBack
@@ -171,6 +171,7 @@ def execute(cluster: Cluster, planned: Plan, checks: Preflight, progress: Progre
             # Without the names, `haop backup changes` might list the drop of the new schema as a mistake.
             cleanup.enter_context(alongside(lambda: _await_deletion(dump), lambda: record_names(cluster)))
             with _advising_to_drop(dump.manifest), connected(endpoint, admin, answer_seconds=_CATALOG_SECONDS) as link:
+                successors.record(cluster.project, link, dump.manifest, recovery.choice.stop)
                 restored = _finish(cluster, link, selection, dump.manifest, loaded, is_latest=is_latest)
                 checks.run(Check.PUBLICATIONS, lambda: _of_publications(link, published, restored.moves))
             rows = sum(count for table, count in restored.tables if table.whole)

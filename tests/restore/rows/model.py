@@ -22,39 +22,67 @@ class Step(NamedTuple):
     is_other_row: bool  # a live row with this key is not the one that returns
 
 
-def undo(rules, before, after, live, *, truncated, doubtful):
-    """Return the state after an undo that skips its conflicts, and the conflicts as pairs of table and key.
+class Result(NamedTuple):
+    """What an undo leaves if it skips its conflicts. Rows are named by pairs of table and key."""
 
-    The `doubtful` tables had deletes, inserts and updates.
-    """
-    steps, skipped = {}, set()
+    state: dict
+    conflicts: set  # the rows that are skipped, or in which a column is
+    old_values: set  # the rows in which later work has given a column its earlier value again
+
+
+def undo(rules, before, after, live, *, truncated=(), doubtful=()):
+    """Return the result of an undo. The `doubtful` tables had deletes, inserts and updates."""
+    steps, active, conflicts = {}, {}, set()
+
+    def keep_later(place, columns):
+        """Take some columns out of an update, or skip any other step."""
+        conflicts.add(place)
+        if (step := active.pop(place, None)) and not step.is_other_row:
+            table, key = place
+            active[place] = _update(before[table][key], live[table][key], step.columns - {*columns})
+
     for table in live:
         for key in {*before[table], *after[table]}:
             old, new, now = (state[table].get(key) for state in (before, after, live))
+            place = table, key
             if old == new:
                 continue
             if old and new and table not in {*truncated, *doubtful}:
                 columns = {name for name in old if old[name] != new[name]}
-                steps[table, key] = Step(now and now | {name: old[name] for name in columns}, columns, False)
-                is_conflict = not now or any(now[name] not in {old[name], new[name]} for name in columns)
-                references = [{*each.columns} for each in rules.references if each.child == table]
-                rest = {name for names in references if names & columns for name in names - columns}
-                is_conflict = is_conflict or any(now[name] != old[name] for name in rest)
+                steps[place] = _update(old, now, columns)
+                if not now:
+                    conflicts.add(place)
+                    continue
+                active[place] = steps[place]
+                if later := {name for name in columns if now[name] not in {old[name], new[name]}}:
+                    keep_later(place, later)
+                for names in ({*each.columns} for each in rules.references if each.child == table):
+                    setting = active[place].columns
+                    if names & setting and any(now[name] != old[name] for name in names - setting):
+                        keep_later(place, names)
             else:
-                steps[table, key] = Step(old, {*(old or new)}, True)
-                is_conflict = now not in (old, new) if now else bool(old and new and table in doubtful)
-            if is_conflict:
-                skipped.add((table, key))
+                steps[place] = active[place] = Step(old, {*(old or new)}, True)
+                if now not in (old, new) if now else bool(old and new and table in doubtful):
+                    keep_later(place, ())
     while True:
-        active = {place: step for place, step in steps.items() if place not in skipped}
         result = {table: dict(rows) for table, rows in live.items()}
         for (table, key), step in active.items():
             result[table].pop(key, None)
             if step.wanted:
                 result[table][key] = step.wanted
-        if not (found := {*_taken(rules, active, result), *_broken(rules, steps, active, live, result)}):
-            return result, skipped
-        skipped |= found
+        if not (found := [*_taken(rules, active, result), *_broken(rules, steps, active, live, result)]):
+            old_values = {
+                (table, key)
+                for (table, key), step in active.items()
+                if not step.is_other_row and any(live[table][key][name] == step.wanted[name] for name in step.columns)
+            }
+            return Result(result, conflicts, old_values)
+        for place, columns in found:
+            keep_later(place, columns)
+
+
+def _update(old, now, columns):
+    return Step(now and now | {name: old[name] for name in columns}, columns, False)
 
 
 def _taken(rules, active, result):
@@ -62,7 +90,7 @@ def _taken(rules, active, result):
         for column in step.columns & {column for name, column in rules.unique if name == table}:
             value = step.wanted and step.wanted[column]
             if value is not None and any(row[column] == value for other, row in result[table].items() if other != key):
-                yield table, key
+                yield (table, key), [column]
 
 
 def _broken(rules, steps, active, live, result):
@@ -75,6 +103,6 @@ def _broken(rules, steps, active, live, result):
             is_replaced = of_parent and of_parent.is_other_row
             if (child, key) in active and active[child, key].columns & {*columns}:
                 if target not in result[parent] or (is_replaced and (parent, target) not in active):
-                    yield child, key
+                    yield (child, key), columns
             elif is_replaced and (parent, target) in active and live[parent].get(target) != of_parent.wanted:
-                yield parent, target
+                yield (parent, target), ()

@@ -1,11 +1,11 @@
-"""Random mistakes and later writes: the undo gives the rows and the conflicts of the model."""
+"""Random mistakes of several commits, a migration and later writes: the undo gives the result of the model."""
 
 import random
-from collections import Counter
+from collections import Counter, defaultdict
 
 from haop.backup.changes import listing
 from haop.backup.changes.model import Kind
-from haop.backup.commit import Commit
+from haop.backup.commit import CommitRange
 from tests.conftest import SEED
 from tests.restore.rows import model
 from tests.restore.rows.model import Reference, Rules
@@ -14,7 +14,13 @@ from tests.support import Quiet
 
 HISTORIES = 24  # each in a schema of its own, so that two recoveries serve them all
 TABLES = """
-    CREATE TABLE teams (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name text NOT NULL, lead int);
+    CREATE TABLE teams (
+        id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+        name text NOT NULL, lead int, stock int DEFAULT 5, legacy int, updated_at timestamptz DEFAULT now()
+    );
+    CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN new.updated_at = clock_timestamp(); RETURN new; END';
+    CREATE TRIGGER touch BEFORE UPDATE ON teams FOR EACH ROW EXECUTE FUNCTION touch();
     CREATE TABLE members (
         id serial PRIMARY KEY, team int NOT NULL REFERENCES teams ON DELETE CASCADE,
         mentor int REFERENCES members ON DELETE SET NULL ON UPDATE CASCADE, email text UNIQUE,
@@ -28,16 +34,14 @@ TABLES = """
     CREATE TABLE early PARTITION OF shifts FOR VALUES FROM (0) TO (2);
     CREATE TABLE late PARTITION OF shifts DEFAULT;
     CREATE TABLE notes (
-        id serial PRIMARY KEY, member int, day int, body text,
+        id serial UNIQUE, member int, day int, body text,
         FOREIGN KEY (member, day) REFERENCES shifts ON DELETE CASCADE ON UPDATE CASCADE
     )"""
+# The new column gets its value as in Django, which drops the default at once.
+MIGRATION = """
+    ALTER TABLE teams RENAME stock TO seats; ALTER TABLE teams DROP legacy; ALTER TABLE shifts ALTER hours TYPE bigint;
+    ALTER TABLE notes ADD color text DEFAULT 'plain'; ALTER TABLE notes ALTER color DROP DEFAULT"""
 KEYS = {"teams": ("id",), "members": ("id",), "shifts": ("member", "day"), "notes": ("id",)}
-COLUMNS = {
-    "teams": ("name", "lead"),
-    "members": ("team", "mentor", "email", "profile", "spot", "score"),
-    "shifts": ("hours",),
-    "notes": ("member", "day", "body"),
-}
 RULES = Rules(
     [
         Reference("teams", ("lead",), "members"),
@@ -56,6 +60,7 @@ class Writer:
     def __init__(self, seed):
         self.random = random.Random(seed)
         self.serial = 100
+        self.counter = "stock"
 
     def fresh(self):
         self.serial += 1
@@ -104,17 +109,21 @@ class Writer:
             f"UPDATE notes SET body = NULL WHERE {self.some()}",
             *map(self.insert, KEYS),
         ]
+        step = f"UPDATE teams SET {self.counter} = {self.counter} {'+' if is_later else '-'} 1"
+        choices += [f"{step}{'' if is_later else f', legacy = {number}'} WHERE id % 3 > 0"] * 3
         if is_later:  # these take keys that the mistake may have freed
             choices += [self.insert("members", email=draw.randint(1, 12)) for _ in range(3)]
             choices += [self.insert("shifts", day=draw.randrange(4)) for _ in range(3)]
         return draw.choice(choices)
 
-    def mistake(self, *, truncates):
-        if truncates:
-            yield "TRUNCATE teams, members, shifts, notes RESTART IDENTITY"
-            yield from map(self.insert, self.random.sample([*KEYS][:2] * 3, self.random.randrange(7)))
+    def mistake(self, commit, *, truncates):
+        """Yield the statements of the mistake's commit with that number."""
+        if not truncates:
+            yield from (self.any(is_later=False) for _ in range(self.random.randint(1, 3)))
+        elif commit:
+            yield from map(self.insert, self.random.sample([*KEYS][:2] * 3, self.random.randrange(4)))
         else:
-            yield from (self.any(is_later=False) for _ in range(self.random.randint(2, 8)))
+            yield "TRUNCATE teams, members, shifts, notes RESTART IDENTITY"
 
 
 def script(statements_by_schema):
@@ -129,16 +138,24 @@ def script(statements_by_schema):
 def state(database, schema):
     found = {}
     for table, key in KEYS.items():
-        names = [*dict.fromkeys((*key, *COLUMNS[table]))]
-        rows = database.sql(f"SELECT {', '.join(f'{name}::text' for name in names)} FROM {schema}.{table}")
-        found[table] = {row[: len(key)]: dict(zip(names, row, strict=True)) for row in rows}
+        texts = "jsonb_object_agg(key, value) FILTER (WHERE key <> 'doubled') FROM json_each_text(to_json(whole))"
+        rows = database.sql(f"SELECT (SELECT {texts}) FROM {schema}.{table} AS whole")
+        found[table] = {tuple(row[name] for name in key): row for (row,) in rows}
     return found
 
 
-def conflicts(database, restored):
-    """The conflicts of all histories, as pairs of table and key."""
+def migrated(earlier):
+    """A state as `MIGRATION` leaves it."""
+    teams = {key: {**row, "seats": row["stock"]} for key, row in earlier["teams"].items()}
+    for row in teams.values():
+        del row["stock"], row["legacy"]
+    return earlier | {"teams": teams, "notes": {key: row | {"color": "plain"} for key, row in earlier["notes"].items()}}
+
+
+def listed(database, restored, suffix):
+    """The rows of all histories in the undo's tables with that suffix, as pairs of table and key."""
     tables = database.sql(
-        f"SELECT tablename FROM pg_tables WHERE schemaname = '{restored}' AND tablename ~ '_conflicts$'"
+        f"SELECT tablename FROM pg_tables WHERE schemaname = '{restored}' AND tablename ~ '_{suffix}$'"
     )
     found = Counter()
     for (name,) in tables:
@@ -148,32 +165,43 @@ def conflicts(database, restored):
     return found
 
 
-def with_every_kind_of_write(database, commit):
-    """The tables in which a commit has deleted, inserted and updated rows, as pairs of schema and name."""
-    with listing.between(database.cluster, Commit.parse(commit), Commit.parse(commit), Quiet()) as found:
-        (changes,) = (each.changes for each in found)
-    kinds = Kind.DELETED, Kind.INSERTED, Kind.UPDATED
-    return set.intersection(*({each.table for each in changes if each.kind is kind} for kind in kinds))
+def with_every_kind_of_write(database, commits):
+    """The tables in which some commits have deleted, inserted and updated rows, as pairs of schema and name."""
+    span, tables = CommitRange.parse(commits), defaultdict(set)
+    with listing.between(database.cluster, span.first, span.last, Quiet()) as found:
+        for change in (change for each in found for change in each.changes):
+            tables[change.kind].add(change.table)
+    return tables[Kind.DELETED] & tables[Kind.INSERTED] & tables[Kind.UPDATED]
 
 
 def test_undo_equals_the_model(shop):
     writers = {f"h{number}": Writer(f"{SEED} {number}") for number in range(HISTORIES)}
-    truncating = [*writers][::4]
+    truncating, migrating = [*writers][::4], [*writers][::3]
 
     def states():
         return {schema: state(shop, schema) for schema in writers}
 
+    def later_work(statements):
+        shop.write(
+            script({name: [each.any(is_later=True) for _ in range(statements)] for name, each in writers.items()})
+        )
+
     shop.write("; ".join(f"CREATE SCHEMA {schema}; SET search_path = {schema}; {TABLES}" for schema in writers))
     shop.write(script({schema: writer.fill() for schema, writer in writers.items()}))
     before = states()
-    commit = shop.commit(script({name: each.mistake(truncates=name in truncating) for name, each in writers.items()}))
-    after = states()
-    for _ in range(2):
-        shop.write(script({name: [each.any(is_later=True) for _ in range(4)] for name, each in writers.items()}))
-    prepared = shop.prepare(commit)
-    shop.write(script({name: [each.any(is_later=True) for _ in range(2)] for name, each in writers.items()}))
-    live = states()
-    mixed = with_every_kind_of_write(shop, commit)
+    first, _, last = (
+        shop.commit(script({name: each.mistake(n, truncates=name in truncating) for name, each in writers.items()}))
+        for n in range(3)
+    )
+    commits, after = f"{first}..{last}", states()
+    later_work(4)
+    for name in migrating:
+        shop.write(f"SET search_path = {name}; {MIGRATION}")
+        before[name], after[name], writers[name].counter = migrated(before[name]), migrated(after[name]), "seats"
+    later_work(4)
+    prepared = shop.prepare(commits, "--with-other-commits")
+    later_work(2)
+    live, mixed = states(), with_every_kind_of_write(shop, commits)
     expected = {
         name: model.undo(
             RULES,
@@ -185,18 +213,20 @@ def test_undo_equals_the_model(shop):
         )
         for name in writers
     }
-    skipped = Counter(place for _, places in expected.values() for place in places)
-    assert len(skipped) > 10
+    conflicts = Counter(place for each in expected.values() for place in each.conflicts)
+    assert len(conflicts) > 10
 
     assert "there are conflicts, so nothing was undone" in prepared.run(code=1)
     assert states() == live
-    assert conflicts(shop, prepared.schema) == skipped
+    assert listed(shop, prepared.schema, "conflicts") == conflicts
 
-    assert f"conflicts skipped: {skipped.total()}" in prepared.run(*SKIP)
-    for name, (rows, _) in expected.items():
-        assert state(shop, name) == rows, name
+    assert f"conflicts skipped: {conflicts.total()}" in prepared.run(*SKIP)
+    for name, each in expected.items():
+        assert state(shop, name) == each.state, name
         assert shop.sql(f"SELECT id FROM {name}.members WHERE doubled IS DISTINCT FROM score * 2") == []
-    assert conflicts(shop, prepared.schema) == skipped
+    assert listed(shop, prepared.schema, "conflicts") == conflicts
+    old_values = Counter(place for each in expected.values() for place in each.old_values)
+    assert listed(shop, prepared.schema, "old_values") == old_values
     for name in truncating:
         ((number,),) = shop.sql(f"INSERT INTO {name}.teams (name) VALUES ('next') RETURNING id")
         assert number > max(int(key) for (key,) in before[name]["teams"])

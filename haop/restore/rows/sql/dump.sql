@@ -1,8 +1,9 @@
 -- Runs in a restored copy that is deleted afterwards, in place of the numbered files of a table restore. PostgreSQL 15 and
--- newer. The file "rows.sql" prints the results of files.sql and sequences.sql; OID, checksum and name of each table of
+-- newer. The file "rows.sql" prints the results of files.sql and sequences.sql; OID, key, name and columns of each table of
 -- members.sql; and then the rows of each.
 UPDATE pg_event_trigger SET evtenabled = 'D';
 SET client_min_messages = error;
+SET search_path = pg_catalog;
 CREATE TEMP TABLE members AS
 {members};
 CREATE SCHEMA :"new";
@@ -22,7 +23,7 @@ SELECT format('SELECT %L;', (
 {files}));
 SELECT format('SELECT %L;', (
 {steps}));
-SELECT format('SELECT %L;', json_build_array(oid::bigint, shape, oid::regclass::text)) FROM members ORDER BY oid;
+SELECT format('SELECT %L;', json_build_array(oid::bigint, key, oid::regclass::text, columns)) FROM members ORDER BY oid;
 SELECT $$SELECT '\.';$$;
 SELECT format($$COPY %s TO STDOUT; SELECT '\.';$$, oid::regclass) FROM members ORDER BY oid;
 \o

@@ -20,8 +20,8 @@ WITH RECURSIVE members AS (
         'right_type', (SELECT format_type(oid, -1) FROM pg_type WHERE oid = oprright AND typtype <> 'p')
     ) AS test FROM pg_operator AS o
 ), indexes AS (
-    SELECT indrelid, indexrelid, indisprimary, jsonb_build_object(
-        'name', quote_ident(relname), 'is_primary', indisprimary, 'is_exclusion', indisexclusion, 'is_immediate', indimmediate,
+    SELECT indrelid, indexrelid, jsonb_build_object(
+        'name', quote_ident(relname), 'is_key', (indexrelid = key_index) IS TRUE, 'is_exclusion', indisexclusion, 'is_immediate', indimmediate,
         'are_nulls_equal', indnullsnotdistinct, 'predicate', pg_get_expr(indpred, indrelid),
         'columns', ARRAY(
             SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = indrelid AND attnum > 0 AND (
@@ -67,18 +67,23 @@ WITH RECURSIVE members AS (
 {sequences}
 )
 SELECT coalesce(jsonb_agg(jsonb_build_object(
-    'oid', members.oid::bigint, 'root', root::bigint, 'shape', shape, 'sql_name', members.oid::regclass::text,
+    'oid', members.oid::bigint, 'root', root::bigint, 'sql_name', members.oid::regclass::text,
     'schema', nspname, 'name', relname, 'owner', pg_get_userbyid(relowner),
     'columns', ARRAY(
         SELECT jsonb_build_object(
             'name', quote_ident(attname), 'number', attnum, 'type', format_type(atttypid, atttypmod), 'stored_as', stored_as,
             'collation', nullif(attcollation, 0)::regcollation::text, 'is_required', attnotnull, 'is_fixed', attidentity = 'a',
             'is_virtual', attgenerated = 'v', 'generated', (
-                SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND attgenerated <> ''))
+                SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND attgenerated <> ''),
+            'default', CASE WHEN atthasmissing THEN quote_literal(array_to_string(attmissingval, '')) ELSE coalesce(
+                (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND attgenerated = ''),
+                (SELECT pg_get_expr(typdefaultbin, 0) FROM pg_type WHERE oid = atttypid)) END)
         FROM pg_attribute JOIN types ON type = atttypid WHERE attrelid = members.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
     'indexes', ARRAY(SELECT description FROM indexes WHERE indrelid = members.oid ORDER BY description ->> 'name' COLLATE "C"),
     'checks', ARRAY(
-        SELECT jsonb_build_array(quote_ident(conname), pg_get_expr(conbin, conrelid)) FROM pg_constraint
+        SELECT jsonb_build_array(quote_ident(conname), pg_get_expr(conbin, conrelid), ARRAY(
+            SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey) AND attnum > 0 ORDER BY attnum))
+        FROM pg_constraint
         WHERE conrelid = members.oid AND contype = 'c' AND to_jsonb(pg_constraint) -> 'conenforced' IS DISTINCT FROM 'false' ORDER BY oid),
     'parents', ARRAY(SELECT description FROM keys WHERE conrelid = members.oid ORDER BY oid),
     'children', ARRAY(SELECT description FROM keys WHERE members.oid = ANY (parents) ORDER BY oid),

@@ -18,19 +18,21 @@ DECLARE
     conflict_tables text[] := ARRAY[]::text[];
     known bigint;
     counts bigint[];
+    title text := {title};
+    mark text := {mark};
     is_stopped boolean;
 BEGIN
     PERFORM set_config('search_path', 'pg_catalog, pg_temp', true), set_config('TimeZone', 'UTC', true);
     IF to_regnamespace('{schema}') IS NULL THEN
         RAISE 'this database does not have the schema {schema}'
-            USING HINT = 'Run the command that haop has printed. If the schema was dropped, repeat haop undo.';
+            USING HINT = 'Run the command that haop has printed. If the schema was dropped, repeat the haop command that wrote this file.';
     END IF;
     -- Reads go on. Writes wait, and so do the checks of foreign keys that refer to these tables.
     IF to_regclass('{schema}.undone') IS NULL THEN
         EXECUTE {lock};
     END IF;
     IF EXISTS (SELECT FROM pg_class WHERE relnamespace = '{schema}'::text::regnamespace AND relname = 'undone') THEN
-        RAISE NOTICE 'already undone, so nothing was changed: {commits}';
+        RAISE NOTICE 'already undone, so nothing was changed: %', title;
         SELECT skipped_rows, skipped_in INTO conflicts, conflict_tables FROM {schema}.undone;
         IF conflicts > 0 THEN
             RAISE WARNING 'conflicts that were skipped, and are still not undone: %', conflicts USING HINT = format(
@@ -41,12 +43,12 @@ BEGIN
     EXECUTE {checksum_query} INTO checksum;
     IF checksum <> '{checksum}' THEN
         RAISE 'a column, a key or the owner of a table has changed since this file was written, so nothing was changed'
-            USING HINT = 'Repeat haop undo.';
+            USING HINT = 'Repeat the haop command that wrote it.';
     END IF;
     EXECUTE {files_query} INTO files;
     IF files <> {files} THEN
         RAISE 'a table was truncated or rewritten since this file was written, or its sequence restarted, so nothing was changed'
-            USING HINT = 'Repeat haop undo.';
+            USING HINT = 'Repeat the haop command that wrote it.';
     END IF;
     -- setval gives a sequence no new file. After setval(..., false) the position reads as NULL, which may hide a step back.
     SELECT string_agg(sequence::regclass::text, ', ') INTO set_back
@@ -55,7 +57,7 @@ BEGIN
     IF set_back IS NOT NULL THEN
         RAISE 'a sequence may have been set back since this file was written, so nothing was changed: %', set_back USING HINT =
             'If new rows have got the ids of deleted ones, first give them other ids: a new undo may take them for the old rows. '
-            'Then repeat haop undo.';
+            'Then repeat the haop command that wrote this file.';
     END IF;
 
     -- A foreign key's action fires the statement triggers of the referring table, even if it finds no row there.
@@ -83,26 +85,31 @@ BEGIN
     PERFORM set_config('search_path', {search_path}, true), set_config('TimeZone', zone, true), set_config('row_security', 'off', true);
 
     CREATE UNLOGGED TABLE {schema}.skipped (n bigint PRIMARY KEY, reason text);
+    CREATE UNLOGGED TABLE {schema}.kept (n bigint PRIMARY KEY, places int[], reason text);
     CREATE UNLOGGED TABLE {schema}.rewritten (n bigint PRIMARY KEY);
+{first}
 {own_conflicts}
-    -- A row that is skipped keeps its keys, or stays away, which can be a conflict for further rows.
+    -- A skipped row or column keeps its keys, or stays away, which can be a conflict for further rows.
     LOOP
-        ANALYZE {schema}.skipped;
+        ANALYZE {schema}.skipped, {schema}.kept;
         TRUNCATE {schema}.rewritten;
-        known := (SELECT count(*) FROM {schema}.skipped);
+        known := (SELECT count(*) FROM {schema}.skipped) + (SELECT coalesce(sum(cardinality(places)), 0) FROM {schema}.kept);
 {further_conflicts}
-        conflicts := (SELECT count(*) FROM {schema}.skipped);
-        EXIT WHEN conflicts = known;
+        EXIT WHEN known = (SELECT count(*) FROM {schema}.skipped) + (SELECT coalesce(sum(cardinality(places)), 0) FROM {schema}.kept);
     END LOOP;
+    conflicts := (SELECT count(*) FROM {schema}.skipped FULL JOIN {schema}.kept USING (n));
 {reports}
 
     is_stopped := conflicts > 0 AND NOT may_skip;
     IF NOT is_stopped THEN
-{rows_to_check}
+{doubts}
 {writes}
         CREATE UNLOGGED TABLE {schema}.undone AS SELECT now() AS at, conflicts AS skipped_rows, conflict_tables AS skipped_in;
+        IF mark IS NOT NULL THEN
+            EXECUTE format('COMMENT ON TABLE {schema}.undone IS %L', mark::jsonb || jsonb_build_object('skipped', conflicts));
+        END IF;
     END IF;
-    DROP TABLE {schema}.skipped, {schema}.rewritten;
+    DROP TABLE {schema}.skipped, {schema}.kept, {schema}.rewritten;
     -- Rows that were written to an unlogged table reach no subscriber of a publication FOR ALL TABLES.
     FOR statement IN
         SELECT format('ALTER TABLE %s SET LOGGED', oid::regclass) FROM pg_class
@@ -114,10 +121,10 @@ BEGIN
         EXECUTE statement;
     END LOOP;
     IF conflicts = 0 THEN
-        RAISE NOTICE 'undone: {commits}';
+        RAISE NOTICE 'undone: %', title;
         RAISE NOTICE 'when you no longer need the rows in {schema}: DROP SCHEMA {schema} CASCADE;';
     ELSIF NOT is_stopped THEN
-        RAISE NOTICE 'undone: {commits}; conflicts skipped: %', conflicts;
+        RAISE NOTICE 'undone: %; conflicts skipped: %', title, conflicts;
         RAISE NOTICE 'this file cannot undo the skipped rows any more; copy those that you need from: %', array_to_string(conflict_tables, ', ');
         RAISE NOTICE 'that schema has the only copy of the skipped rows outside the backups; once you need none of them: DROP SCHEMA {schema} CASCADE;';
     END IF;

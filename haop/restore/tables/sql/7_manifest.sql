@@ -51,7 +51,7 @@ CREATE FUNCTION pg_temp.arguments(types oid[]) RETURNS json RETURN (
 SELECT jsonb_build_object(
     'objects', ARRAY(
         SELECT json_build_object(
-            'key', coming.key, 'unit', unit, 'kind', coming.kind, 'schema', schema, 'name', name, 'home', home,
+            'key', coming.key, 'oid', coming.objid::bigint, 'unit', unit, 'kind', coming.kind, 'schema', schema, 'name', name, 'home', home,
             'arguments', pg_temp.arguments(coalesce(proargtypes::oid[], ARRAY[oprleft, oprright])),
             'owner', pg_get_userbyid(owner), 'asked', place IS NOT NULL, 'named', named AND coming.key = whole,
             'definition', CASE WHEN named AND prokind IN ('f', 'p') THEN pg_get_functiondef(objid) END,

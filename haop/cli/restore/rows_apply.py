@@ -1,0 +1,68 @@
+"""The end of `haop undo` and `haop restore rows`: the plan, the question, the run, and its conflicts."""
+
+from collections.abc import Iterable, Sequence
+
+from haop.cli.dialogue import Terminal
+from haop.cli.output import outcome as screen
+from haop.cli.output import show
+from haop.cli.output import undo as results
+from haop.cli.restore.consent import ask, leaving_the_file
+from haop.core.cluster import Cluster
+from haop.errors import Refused
+from haop.model.text import one_line
+from haop.restore.outcome import Remark, Verdict
+from haop.restore.preflight import Preflight
+from haop.restore.rows import finish
+from haop.restore.rows.file import FOREIGN_KEYS_ONLY
+from haop.restore.rows.prepare import Prepared
+from haop.restore.rows.work import Work
+from haop.restore.sql_file import psql_command
+
+
+def warn_of(doubts: Iterable[Remark], checks: Preflight, terminal: Terminal) -> None:
+    """Print what will not return, or may not, and record it for the outcome."""
+    for doubt in doubts:
+        terminal.warn(one_line(doubt.message), doubt.hint)
+        checks.warned_of(doubt)
+
+
+def conclude(
+    cluster: Cluster,
+    work: Work,
+    prepared: Prepared,
+    checks: Preflight,
+    terminal: Terminal,
+    *,
+    details: Sequence[str] = (),
+    applies: bool,
+    skips_conflicts: bool,
+    as_json: bool,
+) -> None:
+    """Show a prepared undo with its `details`, and run it or print the command that does. Exits with its code."""
+    notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE and each.check])]
+    warn_of(finish.doubts(work, prepared), checks, terminal)
+    if not (undo := prepared.undo):
+        show(screen.before_file(checks.outcome([]), [results.nothing(work)]), as_json)
+        return
+    command = psql_command(cluster.project, work.database, undo, prepared.file)
+    effects = results.effects(work, undo, details)
+    if not applies:
+        show(screen.before_file(checks.outcome([], command), [*notes, *effects, *results.run_it(command)]), as_json)
+        return
+    with leaving_the_file(terminal, command, undo.schema):
+        ask(terminal, [*effects, *[f"Note: {FOREIGN_KEYS_ONLY}."] * skips_conflicts], "Undo it now?")
+        done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=skips_conflicts)
+        if done.is_stopped:
+            question = (
+                f"{results.conflicts(done)}.\nNote: {FOREIGN_KEYS_ONLY}.\nSkip these conflicts, and undo the rest?"
+            )
+            if terminal.assumes_yes or not terminal.allows(question):
+                hint = (
+                    "to keep the later rows and values, and undo the rest, repeat this command with --skip-conflicts; "
+                    f"note that {FOREIGN_KEYS_ONLY}"
+                )
+                raise Refused(results.conflicts(done), hint=hint)
+            done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=True)
+    checks.note(f"the schema {undo.schema} has what the undo has removed, overwritten or skipped")
+    drop = None if checks.is_amiss else f"when you no longer need those rows: DROP SCHEMA {undo.schema} CASCADE;"
+    show(screen.result(checks.outcome(done.counts, drop)), as_json)
