@@ -35,9 +35,9 @@ def undo(rules, before, after, live, *, truncated=(), doubtful=()):
     steps, active, conflicts = {}, {}, set()
 
     def keep_later(place, columns):
-        """Take some columns out of an update, or skip any other step."""
+        """Take some columns out of an update. Skip any other step, and any step if `columns` is None."""
         conflicts.add(place)
-        if (step := active.pop(place, None)) and not step.is_other_row:
+        if (step := active.pop(place, None)) and not step.is_other_row and columns:
             table, key = place
             active[place] = _update(before[table][key], live[table][key], step.columns - {*columns})
 
@@ -48,22 +48,13 @@ def undo(rules, before, after, live, *, truncated=(), doubtful=()):
             if old == new:
                 continue
             if old and new and table not in {*truncated, *doubtful}:
-                columns = {name for name in old if old[name] != new[name]}
-                steps[place] = _update(old, now, columns)
-                if not now:
-                    conflicts.add(place)
-                    continue
-                active[place] = steps[place]
-                if later := {name for name in columns if now[name] not in {old[name], new[name]}}:
-                    keep_later(place, later)
-                for names in ({*each.columns} for each in rules.references if each.child == table):
-                    setting = active[place].columns
-                    if names & setting and any(now[name] != old[name] for name in names - setting):
-                        keep_later(place, names)
+                steps[place] = active[place] = _update(old, now, {name for name in old if old[name] != new[name]})
+                if not now or (later := _later_columns(rules, table, old, new, now)):
+                    keep_later(place, now and later)
             else:
                 steps[place] = active[place] = Step(old, {*(old or new)}, True)
                 if now not in (old, new) if now else bool(old and new and table in doubtful):
-                    keep_later(place, ())
+                    keep_later(place, None)
     while True:
         result = {table: dict(rows) for table, rows in live.items()}
         for (table, key), step in active.items():
@@ -83,6 +74,17 @@ def undo(rules, before, after, live, *, truncated=(), doubtful=()):
 
 def _update(old, now, columns):
     return Step(now and now | {name: old[name] for name in columns}, columns, False)
+
+
+def _later_columns(rules, table, old, new, now):
+    """The columns that keep their later values, with the other parts of their references."""
+    changed = {name for name in old if old[name] != new[name]}
+    later = {name for name in changed if now[name] not in {old[name], new[name]}}
+    for names in ({*each.columns} for each in rules.references if each.child == table):
+        setting = names & (changed - later)
+        if setting and any(now[name] != old[name] for name in names - setting):
+            later |= setting
+    return later
 
 
 def _taken(rules, active, result):
@@ -105,4 +107,4 @@ def _broken(rules, steps, active, live, result):
                 if target not in result[parent] or (is_replaced and (parent, target) not in active):
                     yield (child, key), columns
             elif is_replaced and (parent, target) in active and live[parent].get(target) != of_parent.wanted:
-                yield (parent, target), ()
+                yield (parent, target), None

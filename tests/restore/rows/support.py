@@ -1,5 +1,6 @@
 """Makes mistakes in a database, and undoes them through the command line."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -11,6 +12,10 @@ from haop.model.lsn import Lsn
 from tests import support
 
 SKIP = ("-v", "skip_conflicts=on")
+
+
+def messages(outcome, key):
+    return [each["message"] for each in outcome[key]]
 
 
 @dataclass
@@ -54,6 +59,11 @@ class Database:
         )
         assert done.returncode == code, done.stderr
         return done.stderr + done.stdout
+
+    def outcome(self, *words, code=0):
+        """Run a restore with --yes and --json, and return its outcome."""
+        printed = self.haop(*words, "--yes", "--json", code=code)
+        return json.loads(printed[printed.index('{\n  "schema"') :])["outcome"]
 
     def prepare(self, commits, *options):
         return Prepared(self, self.haop("restore", "--undo", commits, *options))

@@ -1,24 +1,15 @@
 """`haop undo` and `haop restore table` finish the job: they show the plan, ask, apply it, and say what is missing."""
 
-import json
 import re
 import shlex
 import sys
 
 from tests import terminal
+from tests.restore.rows.support import messages
 
 ORDERS = """CREATE TABLE orders (id serial PRIMARY KEY, note text);
     INSERT INTO orders (note) SELECT 'note ' || n FROM generate_series(1, 5) AS n"""
 ITEMS = "CREATE TABLE items (order_id int REFERENCES orders); INSERT INTO items VALUES (1)"
-
-
-def outcome(database, *words, code=0):
-    printed = database.haop(*words, "--yes", "--json", code=code)
-    return json.loads(printed[printed.index('{\n  "schema"') :])["outcome"]
-
-
-def messages(found, key):
-    return [each["message"] for each in found[key]]
 
 
 def on_terminal(database, words, answers, code):
@@ -43,10 +34,11 @@ def test_conflict_stops_an_undo_and_skipping_it_is_no_success(books):
     books.write("UPDATE orders SET note = 'later' WHERE id = 1")
     damaged = books.rows("orders")
 
-    assert "--skip-conflicts" in books.haop("undo", commit, "--yes", code=2)
+    refusal = " ".join(books.haop("undo", commit, "--yes", code=2).split())
+    assert ("--skip-conflicts" in refusal, "only the relations that foreign keys declare" in refusal) == (True, True)
     assert books.rows("orders") == damaged
 
-    found = outcome(books, "undo", commit, "--skip-conflicts", code=3)
+    found = books.outcome("undo", commit, "--skip-conflicts", code=3)
     assert found["restored"] == ["public.orders: 0 returned, 4 changed back, 0 removed"]
     (conflicts,) = re.findall(r"restored_\S+", found["next_step"])
     assert books.sql(f"SELECT id, note FROM {conflicts}") == [(1, "note 1")]
@@ -58,19 +50,19 @@ def test_conflict_stops_an_undo_and_skipping_it_is_no_success(books):
 def test_applied_file_runs_the_owners_code_without_a_superusers_rights(books):
     books.write("""CREATE FUNCTION as_owner() RETURNS boolean LANGUAGE sql IMMUTABLE RETURN current_user = 'clerk';
         CREATE TABLE pages (id int PRIMARY KEY CHECK (as_owner())); INSERT INTO pages VALUES (1)""")
-    assert outcome(books, "undo", books.commit("DELETE FROM pages"))["complete"]
+    assert books.outcome("undo", books.commit("DELETE FROM pages"))["complete"]
     assert books.rows("pages") == [["(1)"]]
 
 
 def test_dropped_table_moves_back_and_a_key_that_no_longer_holds_is_missing(shop):
     shop.write(f"{ORDERS}; {ITEMS}")
     before, commit = shop.rows("orders"), shop.commit("DROP TABLE orders CASCADE")
-    found = outcome(shop, "restore", "table", "orders", "--before", commit)
+    found = shop.outcome("restore", "table", "orders", "--before", commit)
     assert (found["restored"][0], found["complete"], shop.rows("orders")) == ("public.orders with 5 rows", True, before)
 
     commit = shop.commit("DROP TABLE orders CASCADE")
     shop.write("INSERT INTO items VALUES (77)")
-    found = outcome(shop, "restore", "table", "orders", "--before", commit, code=3)
+    found = shop.outcome("restore", "table", "orders", "--before", commit, code=3)
     assert "is NOT VALID" in messages(found, "missing")[0]
     assert ("VALIDATE CONSTRAINT" in found["next_step"], shop.rows("orders")) == (True, before)
 
@@ -79,7 +71,7 @@ def test_table_that_exists_or_was_only_renamed_is_never_replaced(shop):
     shop.write(ORDERS)
     commit = shop.commit("DELETE FROM orders WHERE id > 1")
     left = shop.rows("orders")
-    found = outcome(shop, "restore", "table", "orders", "--before", commit)
+    found = shop.outcome("restore", "table", "orders", "--before", commit)
     (copy,) = re.findall(r"restored_\S+", found["restored"][0])
     assert messages(found, "notes") == ["public.orders exists, and was left as it is"]
     assert (shop.rows("orders"), shop.sql(f"SELECT count(*) FROM {copy}")) == (left, [(5,)])
@@ -96,5 +88,5 @@ def test_table_that_exists_or_was_only_renamed_is_never_replaced(shop):
 def test_copy_of_a_schema_without_its_unlogged_rows_is_no_success(shop):
     shop.write(f"{ORDERS}; CREATE UNLOGGED TABLE baskets AS SELECT 1 AS id")
     commit = shop.commit("DELETE FROM orders")
-    found = outcome(shop, "restore", "table", "--schema", "public", "--before", commit, code=3)
+    found = shop.outcome("restore", "table", "--schema", "public", "--before", commit, code=3)
     assert messages(found, "missing") == ["not restored: rows of unlogged tables: public.baskets"]

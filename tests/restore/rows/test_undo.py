@@ -398,7 +398,7 @@ def test_file_runs_if_sequences_have_gone_on_or_cannot_be_read(shop):
     shop.sql("ALTER TABLE public.users OWNER TO clerk; GRANT ALL ON public.users TO shop")
     shop.sql("GRANT USAGE ON SCHEMA public TO clerk")
     prepared = shop.prepare(shop.commit("DELETE FROM orders WHERE id = 1"))
-    shop.write("INSERT INTO orders DEFAULT VALUES; UPDATE users SET name = 'edited' WHERE id = 2")
+    shop.write("INSERT INTO orders DEFAULT VALUES; UPDATE users SET name = 'edited'")
     assert "1 returned" in (printed := prepared.run())
     assert "WARNING" not in printed
 
