@@ -25,7 +25,8 @@ def shop(shop):
 
 
 def test_rows_return_across_a_migration_as_those_of_a_twin(shop):
-    definition = """CREATE TABLE {0} (code text NOT NULL UNIQUE, n int, note text, title varchar(20), price numeric(6,2));
+    definition = """
+        CREATE TABLE {0} (code text NOT NULL UNIQUE, n int, note text, title varchar(20), price numeric(6,2));
         INSERT INTO {0} SELECT n, n, 'note', 'title', 1.5 FROM generate_series(1, 4) AS n"""
     migration = """ALTER TABLE {0} ALTER n TYPE bigint, ALTER title TYPE text, ALTER price TYPE numeric(8,3),
             ADD flags text[] NOT NULL DEFAULT '{{a,b}}', ADD twice bigint GENERATED ALWAYS AS (n * 2) STORED;
@@ -54,7 +55,7 @@ def test_rows_return_across_a_migration_as_those_of_a_twin(shop):
 def test_what_cannot_return_as_it_was_is_named(shop):
     shop.write("""
         CREATE TABLE people (id int PRIMARY KEY, name text, nick text, photo oid, cents int);
-        INSERT INTO people VALUES (1, 'Ana Ruiz', 'a', lo_from_bytea(70001, 'x'), 1), (2, 'Li Wu', 'too long', NULL, 2)""")
+        INSERT INTO people VALUES (1, 'Ana', 'a', lo_from_bytea(70001, 'x'), 1), (2, 'Li', 'too long', NULL, 2)""")
     commit = shop.commit("DELETE FROM people")
     unlink = shop.commit("SELECT lo_unlink(70001)")
     shop.write("ALTER TABLE people DROP name, ADD surname text, ALTER nick TYPE varchar(3), ALTER cents TYPE numeric")
