@@ -31,6 +31,7 @@ class Store:
     """
 
     def __init__(self, host: str) -> None:
+        self.key = KEY
         self.fault: int | None = None
         self.clock_ahead = timedelta()
         self.denies_delete = False
@@ -94,14 +95,14 @@ class Store:
             return "403 RequestTimeTooSkewed"
         request = AWSRequest(method=environ["REQUEST_METHOD"], url=self.url + environ["RAW_URI"], headers=headers)
         request.context["timestamp"] = stamp
-        signer = S3SigV4Auth(Credentials(KEY_ID, KEY), service, region)
+        signer = S3SigV4Auth(Credentials(KEY_ID, self.key), service, region)
         expected = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)
         return None if expected == fields["Signature"] else "403 SignatureDoesNotMatch"
 
     @property
     def bucket(self) -> Any:
         """The bucket as a boto3 resource."""
-        session = boto3.Session(KEY_ID, KEY, region_name="us-east-1")
+        session = boto3.Session(KEY_ID, self.key, region_name="us-east-1")
         return session.resource("s3", endpoint_url=self.url).Bucket(BUCKET)
 
     def contents(self, location: str) -> dict[str, bytes]:

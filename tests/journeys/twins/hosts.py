@@ -20,7 +20,9 @@ from tests.core.hosts import lab
 
 POSTGRES = {"glibc": "postgres:18", "musl": "postgres:17-alpine"}
 APPLICATION = "application:1"
-_PULLED = (*POSTGRES.values(), APPLICATION, PROXY_IMAGE)
+SHIFTED_CLOCK = "postgres:17"  # of tests/images/shifted-clock
+_PULLED = (*POSTGRES.values(), SHIFTED_CLOCK, APPLICATION, PROXY_IMAGE)
+_RCLONE = "rclone/rclone:1"
 # The registry's files, and a disk for each engine. They take minutes to make, so they outlive the process.
 _CACHE = Path("/var/tmp/haop-twins")  # noqa: S108 - on the file system of the hosts, for hard links
 _BOOT = (
@@ -75,14 +77,15 @@ def remove_homes(host: lab.Host) -> None:
 def _fill_cache() -> None:
     with _CACHE.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        musl, own = build_test_image("musl"), _guard_image()
-        sources = docker("image", "inspect", "--format", "{{.Id}}", POSTGRES["glibc"], musl, PROXY_IMAGE, own) + own
+        musl, shifted, own = build_test_image("musl"), build_test_image("shifted-clock"), _guard_image()
+        images = (POSTGRES["glibc"], musl, shifted, PROXY_IMAGE, _RCLONE, own)
+        sources = docker("image", "inspect", "--format", "{{.Id}}", *images) + own
         stamp = _CACHE / "sources"
         if stamp.exists() and stamp.read_text() == sources:
             return
         shutil.rmtree(_CACHE, ignore_errors=True)
         _CACHE.mkdir()
-        _fill_registry(musl)
+        _fill_registry(musl, shifted)
         for engine in _DOCKERD:
             _make_disk(engine, own)
         stamp.write_text(sources)
@@ -96,13 +99,14 @@ def _guard_image() -> str:
     return fields["image"]
 
 
-def _fill_registry(musl: str) -> None:
+def _fill_registry(musl: str, shifted: str) -> None:
     """The application has a psql, but shares no layer with the database, so it keeps none from a prune."""
     storage = {"filesystem": {"rootdirectory": str(_CACHE / "registry")}}
     settings = {"version": "0.1", "storage": storage, "http": {"addr": current.REGISTRY}}
     (_CACHE / "registry.yml").write_text(json.dumps(settings))
     script = f"""
         docker tag {musl} {POSTGRES["musl"]}
+        docker tag {shifted} {SHIFTED_CLOCK}
         docker export "$(docker create {musl})" | docker import - {APPLICATION}
         for image in {" ".join(_PULLED)}; do
             docker tag $image {current.REGISTRY}/library/$image
@@ -110,7 +114,7 @@ def _fill_registry(musl: str) -> None:
         done"""
     with lab.empty_hosts(1, _DOCKERD["current"]) as (host,):
         host.start()
-        host.load([POSTGRES["glibc"], musl, PROXY_IMAGE])
+        host.load([POSTGRES["glibc"], musl, shifted, PROXY_IMAGE])
         done = shell(host, "current", script)
         assert done.returncode == 0, done.stderr
 
@@ -118,7 +122,7 @@ def _fill_registry(musl: str) -> None:
 def _make_disk(engine: str, guard_image: str) -> None:
     with lab.empty_hosts(1, _DOCKERD[engine]) as (host,):
         host.start()
-        host.load([guard_image])
+        host.load([guard_image, _RCLONE])
         done = shell(host, engine, "\n".join(f"docker pull {image}" for image in _PULLED))
         assert done.returncode == 0, done.stderr
         if engine == "current":
