@@ -5,7 +5,7 @@ Run it after a change to a label, or to figures.json: python -m benchmarks.figur
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -22,11 +22,12 @@ class Table(NamedTuple):
     corner: str
     columns: Mapping[str, str]  # headings
     rows: Mapping[str, tuple[str, str | Sequence[str]]]  # label, and the format of all cells or of each
+    unshown: Collection[str] = ()  # recorded rows that another table also has, or that only concern a goal
 
 
 _SECONDS, _SHARE, _RANGE = "{:.2f} ({:.2f})", "{:,} of {:,}", "{:.1f} ({:.1f} to {:.1f})"
 _INTERVAL = "{:.2f} ({:.2f} to {:.2f})"
-_BESIDE_RESTIC = "{:.1f} s; {:.1f} s ({:.1f} s)"
+_BESIDE_RESTIC = "{:.1f} s; {:.1f} s"
 SIDES = {
     "haop, local processes": "haop, processes",
     "haop, Compose": "haop, Compose",
@@ -71,14 +72,6 @@ _STEPS = {
     ),
 }
 _WITH_MEMORY = "{:.0f} s; {:.0f} MiB"
-# The label; the table, row and column of haop's write gap and of the plain container's; the goal for their ratio.
-_GOALS = {
-    "kill": ("PostgreSQL is killed, three machines", "survival kill three", "survival kill plain", 2),
-    "lost": ("the only machine is lost, 150 MB", "survival lost one", "survival lost plain", 3),
-    "large": ("the only machine is lost, [5 GB](#large-databases)", "size restore 5", "size dump 5", 0.6),
-    "drop": ("a table is dropped, one machine", "survival drop one", "survival drop plain", 4),
-    "restart": ("`db` is restarted, with `stop_with_stack`", "survival restart one", "survival restart plain", 2),
-}
 TABLES = {
     "survival": Table(
         "write gap in seconds; rows lost",
@@ -93,11 +86,6 @@ TABLES = {
             "queries": ("rate of pgbench: reads, writes", "{:.0f} %, {:.0f} %"),
             "memory": ("idle memory, without shared memory", "{:.0f} MiB"),
         },
-    ),
-    "goals": Table(
-        "write gap, as a multiple of the plain container's",
-        {"ratio": "measured", "goal": "goal"},
-        {row: (label, ("{:.2f}", "at most {:g}")) for row, (label, _, _, _) in _GOALS.items()},
     ),
     "size": Table(
         "",
@@ -117,7 +105,7 @@ TABLES = {
         {
             "page-kept": ("rate of a page on a kept connection, as a share of the plain container's", "{:.2f}"),
             "page": ("the same with a connection for each page, which is Django's default", "{:.2f}"),
-            "page-no-tls": ("the same with `sslmode=disable`", "{:.2f}"),
+            "page-no-tls": ("the same with a connection for each page, and `sslmode=disable`", "{:.2f}"),
             "idle-cpu": ("idle processor time, as a multiple of the plain container's", "{:.1f}"),
             "idle-memory": ("idle memory", "{:.0f} MiB"),
             "adopt": ("`haop adopt` with backups, images present", "{:.1f} s"),
@@ -127,10 +115,11 @@ TABLES = {
             "kill-local": ("write gap after a SIGKILL, as a share of repmgr's: nodes as processes", "{:.2f}"),
             "kill-compose": ("the same with nodes on Compose", "{:.2f}"),
         },
+        unshown=("page", "idle-memory", "kill-local", "kill-compose"),
     ),
     "protect": Table(
         "",
-        {"measured": "measured", "target": "target"},
+        {"measured": "measured"},
         {
             "page-kept": ("rate of a page on a kept connection, as a share of the plain container's", _INTERVAL),
             "page": ("the same with a connection for each page", _INTERVAL),
@@ -140,6 +129,7 @@ TABLES = {
             "memory": ("idle: the memory of haop's containers", "{:.0f} MiB"),
             "cpu": ("idle share of a core: haop with the database; the plain container", "{:.1f} %; {:.1f} %"),
         },
+        unshown=("page", "reads", "writes", "memory"),
     ),
     "failover": Table(
         "seconds: median (slowest)",
@@ -193,7 +183,7 @@ TABLES = {
         "",
         {"10000": "10,000 files", "100000": "100,000 files"},
         {
-            "first": ("first snapshot: haop; plain restic (haop's target)", _BESIDE_RESTIC),
+            "first": ("first snapshot: haop; plain restic", _BESIDE_RESTIC),
             "unchanged": ("snapshot of unchanged files, in the same order", _BESIDE_RESTIC),
             "restore": ("restore, in the same order", _BESIDE_RESTIC),
             "containers": ("haop's containers: before a scheduled snapshot; after it", "{:.0f}; {:.0f}"),
@@ -227,6 +217,7 @@ TABLES = {
             "with one file": ("ratio: undo with its file against the restore command alone", "{:.2f}"),
             "memory": ("peak memory of haop with `--undo`", "{:.0f} MiB"),
         },
+        unshown=("with files", "with one file"),
     ),
     "inventory": Table(
         "",
@@ -238,6 +229,7 @@ TABLES = {
             "limit": ("its target: at most three times the status, and one timeout", "{:.2f} s"),
             "columns": ("the widest line on a terminal of 80 columns", "{:.0f}"),
         },
+        unshown=("limit", "columns"),
     ),
 }
 
@@ -262,9 +254,9 @@ def write_pages() -> None:
 
 
 def read() -> dict[str, Any]:
-    """Return the recorded figures by table, with the ratios of the table "goals"."""
-    recorded = json.loads(FIGURES.read_text())
-    return {**recorded, "goals": _ratios(recorded)}
+    """Return the recorded figures by table."""
+    recorded: dict[str, Any] = json.loads(FIGURES.read_text())
+    return recorded
 
 
 def pages() -> dict[Path, str]:
@@ -289,23 +281,12 @@ def _steps(survival: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
-def _ratios(figures: Mapping[str, Mapping[str, Mapping[str, Sequence[float] | str]]]) -> dict[str, dict[str, Cell]]:
-    def seconds(cell: str) -> float | None:
-        table, row, column = cell.split()
-        found = figures[table][row][column]
-        return None if isinstance(found, str) else found[0]
-
-    ratios: dict[str, dict[str, Cell]] = {}
-    for row, (_, ours, plain, goal) in _GOALS.items():
-        gap, reference = seconds(ours), seconds(plain)
-        ratios[row] = {"goal": [goal], "ratio": [gap / reference] if gap and reference else "not measured"}
-    return ratios
-
-
 def markdown(name: str, layout: Table, figures: Mapping[str, Mapping[str, Sequence[float] | str]]) -> str:
-    corner, columns, rows = layout
+    corner, columns, rows, unshown = layout
     lines = [[f"<!-- {name} -->{corner}", *columns.values()], ["---"] * (len(columns) + 1)]
     for row, (label, form) in rows.items():
+        if row in unshown:
+            continue
         forms = [form] * len(columns) if isinstance(form, str) else form
         cells = zip((figures[row].get(column, "–") for column in columns), forms, strict=True)
         lines.append([label, *(cell if isinstance(cell, str) else each.format(*cell) for cell, each in cells)])

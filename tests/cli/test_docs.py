@@ -242,8 +242,8 @@ def test_an_unpublished_address_is_found(text: str) -> None:
 
 
 def test_no_page_has_a_commit_hash_or_a_date() -> None:
-    """Except the changelog, and docs/compatibility.md, which names the commit with which each stored format begins."""
-    exempt = {ROOT / "CHANGELOG.md", DOCS / "compatibility.md"}
+    """Except tests/releases/README.md, which names the commit with which each stored format begins."""
+    exempt = {ROOT / "tests" / "releases" / "README.md"}
     pages = [path for path in checkout.files() if path.suffix == ".md" and path not in exempt]
     assert figures.PAGE in pages
     assert not {str(page): match[0] for page in pages if (match := HISTORY.search(page.read_text()))}
