@@ -58,6 +58,9 @@ class Archive(Sidecar):
     second_host: str | None = None  # another one, with a repository of its own at that path
     times: tuple[str, ...] = ("03:00",)  # times of day, UTC
     full_seconds: float = 7 * _DAY
+    adaptive: bool | None = (
+        None  # without incremental backups, one is taken only when it pays; None: the key is missing
+    )
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
     ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
     keep_weekly: int = 0  # backups beyond `keep_seconds`
@@ -79,12 +82,14 @@ class Archive(Sidecar):
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
+        adaptive = table.flag("adaptive", default=False)
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
             second_host=table.matching("second_host", _HOST, "the name of a host"),
             times=table.times_of_day("times", "03:00"),
             full_seconds=table.duration("full_every", 7 * _DAY),
+            adaptive=adaptive if "adaptive" in table.values else None,
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
             keep_weekly=table.integer("keep_weekly", at_least=0, default=0),
@@ -130,6 +135,19 @@ class Archive(Sidecar):
         return bool(self.files)
 
     @property
+    def skipped_seconds(self) -> float:
+        """For how long after a backup the schedule may leave out its times."""
+        return self.full_seconds if self.adaptive and self.times else 0
+
+    @property
+    def undeletable_seconds(self) -> float | None:
+        """The age below which the offsite store keeps every object, whatever the repository says; None: any age.
+
+        That is half of `keep`, and the backup from which a restore of that period starts. No younger object expires.
+        """
+        return self.keep_seconds and min(self.keep_seconds, self.keep_seconds / 2 + self.skipped_seconds)
+
+    @property
     def wal(self) -> PurePosixPath:
         """The folder of the archived WAL."""
         return PurePosixPath(self.repository, "wal")
@@ -165,6 +183,7 @@ class Archive(Sidecar):
                 "HAOP_PORTS": " ".join(str(endpoint.port) for endpoint in context.endpoints),
                 "HAOP_TIMES": " ".join(self.times),
                 "HAOP_FULL": f"{self.full_seconds:.0f}",
+                **({"HAOP_ADAPTIVE": "yes"} if self.adaptive else {}),
                 "HAOP_KEEP": "" if self.keep_seconds is None else f"{self.keep_seconds:.0f}",
                 **({"HAOP_KEEP_WEEKLY": str(self.keep_weekly)} if self.keep_weekly else {}),
                 **({"HAOP_KEEP_MONTHLY": str(self.keep_monthly)} if self.keep_monthly else {}),
@@ -302,8 +321,7 @@ class Offsite(Sidecar):
                 "HAOP_SECRETS": "/run/secrets",
                 **self.store_environment,
                 **({"HAOP_REHEARSAL": "yes"} if context.rehearsal else {}),
-                # Scheduled pruning removes only files older than this.
-                "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.keep_seconds / 2:.0f}",
+                "HAOP_KEEP": "" if archive.keep_seconds is None else f"{archive.undeletable_seconds:.0f}",
             },
             secrets={PurePosixPath(name): f"{text}\n" for name, text in secrets.items()},
             volume=Volume(target=archive.repository, source=archive.repository),

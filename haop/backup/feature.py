@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger(__name__)
 _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
-_MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has at least one a day
+_MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has a time each day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
 _CATCHING_UP = timedelta(hours=6)  # for the first backup and its upload, on a machine that takes the writes again
 _SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
@@ -313,12 +313,12 @@ def assess(
             hint="try again: haop backup; after a checksum error, "
             + ("find the damaged node: haop check" if has_standby else _WITHOUT_STANDBY),
         )
-    if scheduled and found.newest and now - found.newest > _MAX_BACKUP_AGE:
+    if scheduled and found.newest and now - found.newest > _MAX_BACKUP_AGE and not found.needs_no_backup:
         yield Finding(
             code="backup-old",
             severity=Severity.INFO,
             node=Archive.name,
-            message=f"the newest backup is {elapsed(found.newest, now)} old, although one is scheduled every day",
+            message=f"the newest backup is {elapsed(found.newest, now)} old, although a newer one is due",
             hint=f"see why: haop logs --node {service}; take one: haop backup",
         )
     # Either can fail alone: WAL may be copied while backups are not.

@@ -38,7 +38,7 @@ _ENTRIES = {
     "unsound": _Entry.HISTORY | _Entry.EARLY,  # the backup in which a later one has found damaged data; else empty
     "suspect": _Entry.HISTORY | _Entry.EARLY,  # backups that may have damaged data, although a later one has passed
     "periodic": _Entry.HISTORY | _Entry.EARLY,  # the weekly and monthly backups of the last prune (periodic.sh)
-    "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup
+    "scheduled": _Entry.HISTORY,  # its time is that of the last scheduled backup, or of the check in its place
     "README.txt": _Entry.HISTORY | _Entry.EARLY,
     "offsite.begun": _Entry.HISTORY,  # there is an offsite backup, so backup.sh records what it moves and removes
     "offsite.line": _Entry.HISTORY,  # this cluster's lineage in the store (offsite_line.sh)

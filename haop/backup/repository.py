@@ -33,7 +33,12 @@ _BACKUP_FILE = re.compile(r"backups/(\d{8}T\d{6}Z)(/.+|\.tar\.gz)")
 _ENDS_AT = re.compile(r"timeline (\d+) of the primary ends at (\S+),")
 # The first word of a line of `backup.sh health`, where it is not plain. Running services of every release print these.
 _OFFSITE_SYNCED, _OFFSITE_ERROR, _SECOND_WRITER = "copied", "uncopied", "rival"
-_HEALTH_FLAGS = {"anew": "reinitialised", "complete": "complete", "unreached": "is_cut_off"}  # and its field
+_HEALTH_FLAGS = {  # with the field of `Health`
+    "anew": "reinitialised",
+    "complete": "complete",
+    "unreached": "is_cut_off",
+    "unneeded": "needs_no_backup",
+}
 _HEALTH_TEXTS = {  # with the text field of `Health` that has the rest of the line
     "failed": "backup_error",
     "untried": "test_error",
@@ -216,6 +221,7 @@ class Health:
     complete: bool = False  # the archive has caught up with the primary
     restorable: bool = True  # a backup can be recovered to the present
     newest: datetime | None = None  # the start of the newest such backup
+    needs_no_backup: bool = False  # an adaptive schedule has had no reason for a newer one
     is_cut_off: bool = False  # there are backups, and none is restorable
     gaps: tuple[ArchiveGap, ...] = ()  # the oldest first
     reinitialised: bool = False  # within the last week, although the cluster had an archive before

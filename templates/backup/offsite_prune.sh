@@ -25,7 +25,7 @@ prune_store() {  # deletes what backup.sh has pruned, outdated revisions, and ol
     if [ "${HAOP_SFTP:-}" ]; then
         sed -n 's|^/\(journal/.*\)/[*]$|\1|p' "$state/removing" | while read -r folder; do rclone rmdir "$here$folder" </dev/null 2>/dev/null || true; done
     fi
-    # The repository keeps abandoned WAL for twice HAOP_KEEP; longer if a kept backup needs it.
+    # The repository keeps abandoned WAL for twice HAOP_KEEP at most; longer if a kept backup needs it.
     find "$repository/abandoned" -type f 2>/dev/null | sed -n 's|.*/\([0-9A-F]\{24\}\)[^/]*$|\1*|p' >"$state/needed"
     delete_objects "${here}abandoned/" "$((2 * HAOP_KEEP))" --exclude-from "$state/needed"
 }

@@ -167,6 +167,7 @@ health() {
     fi
     restorable=$(newest_restorable)
     echo "restorable $restorable"
+    if [ "$restorable" ] && is_backup_unneeded "$restorable"; then echo 'unneeded yes'; fi
     if [ -z "$restorable" ] && [ "$(list_backups)" ]; then echo 'unreached yes'; fi
     print_labelled gap "$repository/gaps"
     if [ -e "$repository/anew" ] && [ "$(find "$repository/anew" -mtime -7 2>/dev/null)" ]; then echo anew yes; fi

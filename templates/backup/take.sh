@@ -2,6 +2,8 @@
 # ID.info, and markers: ID.keep, ID.unusable (damaged), ID.left (a restore has abandoned its history). For the user's own server
 # also ID.settings, a digest of its settings and its rules for logins.
 
+copier=copy_server  # see base_backup
+
 lock_backups() {  # serialises changes of the backups; fails if the lock is held
     if [ "${HAOP_LOCKED:-}" ] || ! type flock >/dev/null 2>&1; then return; fi
     exec 9<"$repository"
@@ -32,13 +34,17 @@ take() {  # prints the new backup's line of list_backups
     trap 'kill "$ticker" 2>/dev/null || true; rm -rf "$new"' EXIT  # a failed backup must not keep the disk full
     spaces=$(query_primary "SELECT string_agg(spcname, ', ') FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%'")
     if [ "$spaces" ]; then refuse "tablespaces cannot be backed up ($spaces): move their tables to pg_default"; fi
+    if [ "${1:-}" = check ]; then
+        verify_pages
+        rm -f "$repository/failed"
+        return
+    fi
     parent=$(newest_restorable)
     # An incremental backup reads only changed blocks, so it is taken from the primary. A standby would first have to wait for a checkpoint.
     if [ "${1:-}" = full ] || ! can_be_parent "$parent" || ! incremental_backup; then
         label=$id
         # The first backup is taken from the primary: a standby's may need WAL from before the start of the archive.
-        # Without full_page_writes, a standby refuses.
-        if [ "$parent" ] && [ "$(query_primary 'SHOW full_page_writes')" != off ]; then base_backup prefer-standby; else base_backup read-write; fi
+        if [ "$parent" ]; then base_backup "$(preferred_source)"; else base_backup read-write; fi
         parent=-
     fi
     ended=$(now)
@@ -60,6 +66,23 @@ take() {  # prints the new backup's line of list_backups
     sync "$backups"
     rm -f "$repository/failed"
     list_backups | grep "^$id "
+}
+
+# A base backup verifies the checksum of every page. Here the server reads one, and discards it.
+verify_pages() {
+    if [ "$(query_primary 'SHOW data_checksums')" = off ]; then return; fi
+    copier=discard_copy
+    base_backup "$(preferred_source)"
+}
+
+discard_copy() {  # target_session_attrs, further options
+    from=$1
+    shift
+    "${bin}pg_basebackup" --no-password --dbname "$(conninfo_of_any "$from")" --target blackhole --no-manifest --checkpoint fast "$@"
+}
+
+preferred_source() {  # without full_page_writes, a standby refuses a backup
+    if [ "$(query_primary 'SHOW full_page_writes')" != off ]; then echo prefer-standby; else echo read-write; fi
 }
 
 # A chain ends where pg_combinebackup refuses it, at a backup that cannot be used, and at a restore, which changes files without WAL.
@@ -95,12 +118,12 @@ base_backup() {  # target_session_attrs, further options
     waits=$(maintenance_psql "$(conninfo "$1" "$HAOP_MONITOR_USER")" \
         -c "SELECT mode = 'always' OR (mode = 'on' AND NOT pg_is_in_recovery()) FROM current_setting('archive_mode') AS mode") || true
     if [ "$waits" = t ]; then
-        if complaint=$(copy_server "$@" --wal-method fetch 2>&1); then return; fi
+        if complaint=$("$copier" "$@" --wal-method fetch 2>&1); then return; fi
         printf '%s\n' "$complaint" >&2
         # The server names the removed segment, in whatever language it speaks.
         printf '%s\n' "$complaint" | grep -qwE '[0-9A-F]{24}|could not find any WAL files' || return 1
     fi
-    copy_server "$@" --wal-method none
+    "$copier" "$@" --wal-method none
 }
 
 copy_server() {  # target_session_attrs, further options
@@ -146,66 +169,6 @@ await_received() {  # timeline, LSN: a backup cannot be restored without the WAL
 gap_in_backup='the archive has missed WAL that this backup needs; is the disk of the backups too slow?'
 
 is_continuous_from() { [ "$(($(position "$1") / size))" -ge "$(continuous_runs | awk 'END { print $1 + 0 }')" ]; }  # LSN
-
-# Prints full or changes if a backup is due: there is none to restore, or one of the day's times has passed since the last.
-due_backup() {
-    if [ -z "$HAOP_TIMES" ]; then return; fi
-    newest=$(newest_restorable)
-    if [ -z "$newest" ] || is_in_future "$newest"; then echo full; return; fi
-    passed=$(for time in $HAOP_TIMES; do
-        for day in 0 86400; do printf '%s\n' "$(timestamp_ago "$day" | cut -c -9)${time%:*}${time#*:}00Z"; done
-    done | awk -v now="$(timestamp_ago 0)" -v newest="$newest" '$0 <= now && $0 > newest')
-    if [ -z "$passed" ]; then return; fi
-    list_backups | awk -v since="$(timestamp_ago "$((HAOP_FULL - 3600))")" -v now="$(timestamp_ago 0)" '
-        $2 == "-" && $9 == "yes" && $1 > since && $1 <= now { recent = 1 }
-        END { print recent ? "changes" : "full" }'
-}
-
-settings_digest() {  # prints a text that changes with the settings, and with the rules for logins
-    query_primary "SELECT sha256(textsend(string_agg(concat(name, '=', reset_val, pending_restart), ' ' ORDER BY name)))
-        FROM pg_settings WHERE source = 'configuration file' OR pending_restart" || return 1
-    # `haop up` grants that function. A server without the grant must still get its backups.
-    query_primary "SELECT name, size, extract(epoch FROM modification)
-        FROM unnest('{pg_hba.conf,pg_ident.conf}'::text[]) AS name, pg_stat_file(name, true)" 2>/dev/null || true
-}
-
-# The settings of the user's own server are neither in the WAL nor in haop.toml, so only a backup takes them to the offsite
-# store. Once an hour at most: a server that is being tuned has enough load.
-settings_need_backup() {
-    [ "$unmanaged" ] && [ "$HAOP_TIMES" ] && [ -f "$repository/offsite.begun" ] && ! is_recent "$HAOP_SECRETS/settings" 60 &&
-        digest=$(settings_digest) && [ "$digest" != "$(cat "$backups/$(newest_restorable).settings" 2>/dev/null)" ]
-}
-
-run_schedule() {
-    if is_recent "$repository/checked" 1 || ! lock_backups; then return; fi
-    touch "$repository/checked"
-    if [ -z "$HAOP_TIMES" ] || is_recent "$repository/failed" 10; then record_gap || true; fi  # else `take` does
-    if is_recent "$repository/failed" 10; then return; fi
-    kind=$(due_backup)
-    if [ "$kind" ]; then
-        take_scheduled "$repository/scheduled"
-    elif settings_need_backup; then
-        log_line LOG 'the newest backup lacks the present settings'
-        kind=changes
-        take_scheduled "$HAOP_SECRETS/settings"
-    elif ! { tests_fail && disk_is_low && [ "$(held_backup)" ]; }; then
-        return 0
-    fi
-    (export HAOP_LOCKED=yes; prune_unattended "$(keep_for_schedule)")  # also if the disk is full
-}
-
-take_scheduled() {  # the file that gets the time of a success
-    log_line LOG "take a scheduled backup ($kind)"
-    if output=$(HAOP_LOCKED=yes nice -n 10 sh "$0" take "$kind" 2>&1); then
-        log_line LOG "took backup $(printf '%s\n' "$output" | grep -v '^[.]$' | tail -n 1 | cut -d ' ' -f 1)"
-        touch "$1" || true
-    else
-        why=$(error_of "$output")
-        log_line ERROR "the scheduled backup failed: $why"
-        # A primary that was stopped meanwhile is no failure of the backups, and the backup is still due when it is back.
-        if query_primary 'SELECT 1' >/dev/null 2>&1; then printf '%s\n' "$why" | write_file "$repository/failed" || true; fi
-    fi
-}
 
 error_of() {  # the output of a failed program: prints its error, else its last line
     printf '%s\n' "$1" | awk '

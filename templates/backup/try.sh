@@ -54,10 +54,16 @@ held_backup() {  # while tests fail: the last backup that passed, if all later W
     if tests_fail; then restorable_backups | grep -xF -e "$(cat "$repository/tried" 2>/dev/null)" || true; fi
 }
 
-is_time_to_try() {  # in the night, when the schedule has just taken a backup
+is_time_to_try() {  # in the night, when the schedule has just taken a backup, or found that none is needed
     [ "$HAOP_TRY" != 0 ] && is_recent "$repository/scheduled" 60 &&
-        { [ -s "$repository/unsound" ] || ! is_recent "$repository/tried" "$((HAOP_TRY / 60))"; } &&
+        { [ -s "$repository/unsound" ] || ! is_recent "$repository/tried" "$((HAOP_TRY / 60))" || has_tried_old_data; } &&
         ! is_recent "$repository/untried" 600
+}
+
+# A test finds only the damage that its backup has. So a new backup does not wait for HAOP_TRY after the test of an old one.
+has_tried_old_data() {
+    [ "${HAOP_ADAPTIVE:-}" ] && awk -v newest="$(newest_restorable)" -v since="$(timestamp_ago "$((HAOP_TRY - 3600))")" '
+        { is_old = $1 != newest && $1 <= since } END { exit !is_old }' "$repository/tried" && is_adaptive
 }
 
 restore_for_test() {

@@ -21,9 +21,11 @@ DAY, SIZE = 86400, 2**24
 class Backups:
     """A repository that keeps 10 days, and gets two WAL segments with each backup."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, keys=""):
         self.home, self.ids, self._script = folder / "backups", [], folder / "backup.sh"
-        cluster = with_repository(support.make_project(folder / "shop"), self.home, 'keep = "10d"\nminimum = 1')
+        cluster = with_repository(
+            support.make_project(folder / "shop"), self.home, f'keep = "10d"\nminimum = 1\n{keys}'
+        )
         self._environment = {**cluster.services()["backup"].environment, "PATH": os.environ["PATH"]}
         functions = cluster.stack()["backup.sh"].partition("# --- The command.")[0]
         functions = functions.replace("\ntake() {", "\nreal_take() {")

@@ -173,7 +173,8 @@ class Task:
             if keep_seconds is not None and REHEARSAL not in self.tags and emptied.UNKNOWN not in held:
                 if self.status.members or not self.selection.repository:
                     job = Prune(
-                        keep_seconds=keep_seconds, moments=(*_possible_backups(self.archive, time.time()), *held)
+                        keep_seconds=keep_seconds + self.archive.skipped_seconds,  # back to the backup before it
+                        moments=(*_possible_backups(self.archive, time.time()), *held),
                     )
                     removed = self.repository.run(job, int, report)
                 elif backups := retained():
@@ -298,8 +299,9 @@ def _images(docker: Docker, containers: Listed) -> Iterator[tuple[str, Image]]:
 
 def _possible_backups(archive: Archive, now: float) -> tuple[float, ...]:
     """Return each time at which the schedule may have taken a weekly or monthly backup that still exists."""
-    if not (days := max(7 * archive.keep_weekly, 31 * archive.keep_monthly)):
+    pause = int(archive.skipped_seconds // DAY)  # a week or a month without a backup does not count
+    if not (days := max(max(7, pause) * archive.keep_weekly, max(31, pause) * archive.keep_monthly)):
         return ()
-    days += int((archive.keep_seconds or 0) // DAY) + 31
+    days += int((archive.keep_seconds or 0) // DAY) + 31 + pause
     offsets = [int(each[:2]) * 3600 + int(each[3:5]) * 60 for each in archive.times]
     return tuple((now // DAY - day) * DAY + offset for day in range(days) for offset in offsets)

@@ -43,6 +43,8 @@ from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.files import sync_folder
 
+# Under [backup]. They are no defaults, so that an existing project keeps its schedule.
+NEW_BACKUP_KEYS: Mapping[str, bool | int] = {"adaptive": True, "keep_weekly": 4, "keep_monthly": 3}
 ALLOW_REMARK = (
     "only the hosts and the operators can connect: add the networks of applications to [patroni] allow in haop.toml"
 )
@@ -133,7 +135,7 @@ def with_protection(files: Mapping[str, str], protection: Protection, hosts: Hos
     if protection.backup:
         second = {"second_host": hosts.machines[1].name} if len(hosts.machines) > 1 else {}
         accepted = {"accept_same_disk": True} if protection.is_same_disk else {}
-        keys = {"repository": protection.backup, "keep_weekly": 4, "keep_monthly": 3, **second, **accepted}
+        keys = {"repository": protection.backup, **NEW_BACKUP_KEYS, **second, **accepted}
         config = toml_text.with_table(config, "backup", keys)
     if protection.alerts:
         config = toml_text.with_table(config, "notify", {})
