@@ -1,10 +1,11 @@
 """`haop backup` and `haop restore-point`: take, list, verify, keep and remove backups."""
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from haop.backup import choice, gaps, repository
+from haop.backup import choice, gaps, repository, space
 from haop.backup.choice import WalRun
 from haop.backup.config import Archive, Offsite
 from haop.backup.repository import Backup, Health, History, Lineage, Repository
@@ -53,6 +54,17 @@ def contents(cluster: Cluster) -> Repository:
     Works also while the cluster is down or lost.
     """
     return _fullest_repository(cluster)[1]
+
+
+def estimate_space(cluster: Cluster) -> space.Estimate | None:
+    """Estimate the space in a new offsite store from the newest full backup; None if no running service has one."""
+    with suppress(HaopError):  # `haop status` reports a service that is stopped, or does not answer
+        service = BackupService.of(cluster)
+        for backup in reversed(service.read(nowait=True).backups):
+            if not backup.parent:
+                postgres = cluster.project.spec.postgres
+                return space.estimate(service.archive, postgres, backup.kibibytes * 1024, has_store=True)
+    return None
 
 
 def restorable_periods(cluster: Cluster) -> Repository:

@@ -257,6 +257,7 @@ class Repository:
     timeline: int = 1  # of the cluster that wrote last
     highest: int = 1  # no new timeline may get this number or a lower one
     segment_bytes: int = 2**24
+    wal_bytes: int = 0  # as stored
     health: Health = field(default_factory=Health)
     folder: str = ""  # the path of the repository
     format: int = FORMAT  # of the script's output
@@ -266,6 +267,11 @@ class Repository:
     postgres: int | None = None  # the major version; not recorded before format 6
     ended: datetime | None = None  # when an upgrade, or the return from one, set it aside
     former: tuple[str, ...] = ()  # the repositories in `former/`
+
+    @property
+    def stored_bytes(self) -> int:
+        """The space of the backups and the WAL."""
+        return self.wal_bytes + sum(each.stored_bytes or each.kibibytes * 1024 for each in self.backups)
 
     @property
     def history(self) -> History:
@@ -422,6 +428,7 @@ def parse(lines: Iterable[str]) -> Repository:
         points=tuple(_parse_points(texts["points"])),
         gaps=tuple(_parse_gaps(texts["gaps"])),
         segment_bytes=size,
+        wal_bytes=sum({path: length for path, length, _ in files if _SEGMENT.fullmatch(path)}.values()),
         health=parse_health(lines),
         restores=tuple(sorted(restores, key=lambda each: each.at)),
         timeline=max([1, *(each.timeline for each in restored), *current]),

@@ -4,8 +4,11 @@ from dataclasses import dataclass, replace
 from math import ceil
 
 from haop.backup.config import Archive
+from haop.model.text import size
+from haop.model.versions import VERSIONS
 
 MONTH, YEAR = 30, 365  # days
+MORE_SPACE = "choose a larger disk, or lower keep, keep_weekly or keep_monthly under [backup] afterwards"
 _DAY = 24 * 3600
 _COMPRESSED = 0.4  # a full backup, as a share of the database's size
 _DAILY_WAL, _DAILY_CHANGES = 0.04, 0.02  # a day's WAL and incremental backup, as shares of a full backup
@@ -52,3 +55,51 @@ def adaptive_saving(archive: Archive, full_backup_bytes: int) -> int:
         for each in (archive, replace(archive, adaptive=True))
     )
     return before - after
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Estimate:
+    """The space that a plan's backups will take, if the database keeps its size."""
+
+    database_bytes: int
+    month_bytes: int
+    year_bytes: int
+    has_store: bool  # the offsite store keeps the same backups
+    free_bytes: int | None = None  # on the repository's disk; None: unknown
+
+    @property
+    def summary(self) -> str:
+        places = ", here and offsite" if self.has_store else ""
+        return f"about {size(self.month_bytes)} after a month, {size(self.year_bytes)} after a year{places}"
+
+    @property
+    def shortage(self) -> str | None:
+        """What the disk lacks for the backups and for the uncompressed copy of a restore test; None if nothing."""
+        for period, stored in (("month", self.month_bytes), ("year", self.year_bytes)):
+            if self.free_bytes is not None and (needed := stored + self.database_bytes) > self.free_bytes:
+                return (
+                    f"the disk of the backups has {size(self.free_bytes)} free; after a {period}, they and a restore "
+                    f"test need about {size(needed)}"
+                )
+        return None
+
+    @property
+    def document(self) -> dict[str, object]:
+        stored = {"month_bytes": self.month_bytes, "year_bytes": self.year_bytes}
+        return {
+            "database_bytes": self.database_bytes,
+            "repository": stored,
+            "store": stored if self.has_store else None,
+            "free_bytes": self.free_bytes,
+            "warning": self.shortage,
+        }
+
+
+def estimate(archive: Archive, postgres: int, database_bytes: int, *, has_store: bool) -> Estimate:
+    """Estimate the space for a database of that major version and size."""
+    incremental = VERSIONS[postgres].incremental_backups
+    month, year = (
+        kept(archive, days, has_incremental_backups=incremental).stored_bytes(database_bytes * _COMPRESSED)
+        for days in (MONTH, YEAR)
+    )
+    return Estimate(database_bytes=database_bytes, month_bytes=month, year_bytes=year, has_store=has_store)

@@ -20,6 +20,7 @@ from haop.application.adoption_record import AdoptionRecord
 from haop.backup.changes.model import Columns, Listing, Query, Unread
 from haop.backup.files.records import Status
 from haop.backup.repository import Lineage, parse
+from haop.backup.space import Estimate
 from haop.backup.store.setup import StoreResult
 from haop.cli.app import app
 from haop.cli.output import (
@@ -85,7 +86,8 @@ SEEN = replace(_OBSERVED, findings=(FINDING,))
 CLUSTER = Mock(project=SimpleNamespace(spec=SPEC, root=ROOT))
 STORE = StoreResult(url="s3://backups/shop", recovery_file=ROOT / "recovery.txt", has_backup=True)
 LIMITS = RestoreLimits(RestoreLimit(Reach.POINT_IN_TIME, NOW), RestoreLimit(Reach.NOTHING))
-STORE_PLAN = Mock(access=Mock(url=STORE.url))
+SPACE = Estimate(database_bytes=1, month_bytes=2, year_bytes=3, has_store=True)
+STORE_PLAN = Mock(access=Mock(url=STORE.url), space=SPACE)
 
 
 def json_keys() -> set[str]:
@@ -113,7 +115,7 @@ def _run(command: str, *arguments: str, code: int = 0) -> tuple[str, dict]:
 
 
 def _adopt() -> Documents:
-    plan = test_adoption_screens.adoption(dump=True)
+    plan = replace(test_adoption_screens.adoption(dump=True), space=SPACE)
     record = AdoptionRecord(container="shop-db-1", id="0f" * 32, taken=plan.taken, accounts=(), undo=())
     start = Mock(override=plan.override, remarks=plan.remarks, command="docker compose up")
     yield "adopt --dry-run", adopt.adopted(ROOT, plan, done=False)
@@ -142,7 +144,7 @@ def _protect() -> Documents:
     seen = replace(
         SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW, restorable=LIMITS
     )
-    yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), is_last=True), STORE_PLAN)
+    yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), SPACE, is_last=True), STORE_PLAN)
     yield "protect", with_result(protect.protected(Mock(project=SimpleNamespace(spec=spec)), seen), STORE)
     yield "protect --undo --dry-run", protect.sentence("remove all but the backups", is_last=True)
     yield "protect --undo", protect.undone("shop-db-1", ["the backups"])

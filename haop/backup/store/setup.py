@@ -11,6 +11,7 @@ from haop.backup import commands
 from haop.backup.config import Offsite
 from haop.backup.repository import Lineage
 from haop.backup.service import OffsiteStore
+from haop.backup.space import Estimate
 from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, StoreAccess, is_same_store, is_sftp
 from haop.backup.store.client import StoreClient
@@ -47,6 +48,7 @@ class StorePlan:
     is_password_new: bool
     refuses_deletion: bool
     replaces: str | None  # the URL of the project's present store, if that is another one
+    space: Estimate | None = None  # for a project that has backups; the plan of a new one has its own
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,11 @@
 """`--offsite` of protect, adopt and init: the store is tested before the command's own work, and turned on after it."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import typer
 
-from haop.backup import post_restore
+from haop.backup import commands, post_restore
 from haop.backup.config import Archive
 from haop.backup.store import changes, recovery_file, setup
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
@@ -69,6 +69,8 @@ class OffsiteSetup:
             raise Refused(message, hint="see why it does not answer: haop status; then repeat this command")
 
         self.test(Owner(project=cluster.project, identifier=identifier, is_over_hosts=bool(cluster.project.spec.hosts)))
+        if self.plan:
+            self.plan = replace(self.plan, space=commands.estimate_space(cluster))
 
     def confirm_replacement(self, terminal: Terminal) -> None:
         """Ask before a project's present store is replaced, for a command that has no question of its own."""

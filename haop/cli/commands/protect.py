@@ -189,6 +189,7 @@ def _begin(
     dry_run: bool,
     as_json: bool,
 ) -> None:
+    from haop.backup.folder import estimate_new
     from haop.backup.store.setup import Owner
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
@@ -208,7 +209,8 @@ def _begin(
     init.require_room(planned.root, command.project_files(planned, protection))
     store.test(Owner(identifier=lambda: planned.facts.system))
     store.files.choose(planned.application, protection.backup, planned.container.image)
-    show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
+    space = estimate_new(protection.backup, planned.spec.postgres, planned.database_bytes, has_store=bool(store.plan))
+    show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
         protection = protection_options.with_address(protection, may_ask=may_ask)
@@ -230,6 +232,8 @@ def _go_on(
     dry_run: bool,
     as_json: bool,
 ) -> None:
+    from haop.backup.config import Archive, Offsite, archives
+    from haop.backup.space import estimate
     from haop.backup.store.setup import Owner
     from haop.cli.output import protect as results
     from haop.cli.output.store_setup import with_plan
@@ -239,7 +243,12 @@ def _go_on(
     show(results.sentence(f"the backups and alerts of {undone.project.root.name} go on", is_last=False), as_json)
     protection = ladder.protection_of(undone.project.spec)
     store.files.choose_for(undone.project.spec, planned.application, planned.container.image)
-    show(with_plan(results.plan(planned, protection, is_last=dry_run), store.plan), as_json)
+    sidecars = undone.project.spec.sidecars
+    has_store = bool(store.plan) or Offsite.name in sidecars
+    space = estimate(
+        archives(sidecars)[Archive.name], planned.spec.postgres, planned.database_bytes, has_store=has_store
+    )
+    show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
     if not dry_run:
         terminal.confirm(f"Protect {planned.container.name}?")
         done = ladder.go_on(undone, planned, files, terminal)

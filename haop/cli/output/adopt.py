@@ -55,6 +55,8 @@ def short_plan(plan: AdoptionPlan, named_alone: str | None, haop: str, folder: s
         room -= _REHEARSAL_ROWS
     if room < 0:  # the whole plan names the folder, too
         head.remove(_folder_line(plan, folder))
+    if room < -1:  # and the space; a disk that is too small has a note
+        head = [line for line in head if line not in _space(plan)]
     if room >= 2:
         head, foot = ["", *head], ["", *foot]
         room -= 2
@@ -117,6 +119,7 @@ def _document(root: Path, plan: AdoptionPlan | AdoptionRecord, *, done: bool) ->
             "passwords": [account.name for account in plan.accounts],
             "remarks": [asdict(remark) for remark in plan.remarks],
             "start": plan.start,
+            "space": plan.space and plan.space.document,
         }
     return document
 
@@ -177,6 +180,11 @@ def _memory(plan: AdoptionPlan) -> str:
     return line if plan.was_protected else f"{line}; for backups and alerts alone: haop protect"
 
 
+def _space(plan: AdoptionPlan) -> Iterator[str]:
+    if plan.space:
+        yield f"backups: {plan.space.summary}"
+
+
 def _folder_line(plan: AdoptionPlan, folder: str) -> str:
     if plan.secrets:
         return f"settings go into {folder}, passwords into {plan.secrets.parent}"
@@ -187,6 +195,7 @@ def _folder_line(plan: AdoptionPlan, folder: str) -> str:
 
 def _changes(plan: AdoptionPlan, folder: str) -> Iterator[str]:
     yield _memory(plan)
+    yield from _space(plan)
     if not plan.override:
         port = plan.spec.nodes[0].port
         yield f"applications need a new address: db:5432 in network {plan.spec.name}; db1 is on 127.0.0.1:{port} only"
@@ -236,6 +245,7 @@ def _summary(plan: AdoptionPlan) -> Iterator[str]:
     yield f"cluster '{spec.name}': {nodes}; database {spec.database}, owner {spec.owner}"
     yield f"backups: {plan.protection.backup or 'none'}; alerts: {alerts}"
     yield _memory(plan)
+    yield from _space(plan)
     if plan.dump:
         yield f"the rehearsal passed: it gets PostgreSQL {spec.postgres}, image {node_image(spec)}"
 

@@ -22,7 +22,8 @@ def backups(repository: Repository, previous: Sequence[Lineage], images: Images 
     for lineage in previous:
         text += ["", *_lineage_text(lineage, images, offsite=False)]
     earlier = [{"line": each.name, **_document(each.repository)} for each in previous]
-    return Result(text, {"schema": "haop.backups/1", **_document(repository), "former": earlier})
+    listed = Result(text, {"schema": "haop.backups/1", **_document(repository), "former": earlier})
+    return _with_total(listed, [repository, *(each.repository for each in previous)])
 
 
 def offsite(lineages: Sequence[Lineage], images: Images = _NO_IMAGES) -> Result:
@@ -39,7 +40,15 @@ def offsite(lineages: Sequence[Lineage], images: Images = _NO_IMAGES) -> Result:
         for each in lineages
     ]
     empty = "the offsite store has no backups"
-    return Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
+    listed = Result(text or [empty], {"schema": "haop.offsite/1", "lines": documents})
+    return _with_total(listed, [each.repository for each in lineages])
+
+
+def _with_total(result: Result, repositories: Sequence[Repository]) -> Result:
+    assert isinstance(result.document, Mapping)
+    total, wal = sum(each.stored_bytes for each in repositories), sum(each.wal_bytes for each in repositories)
+    lines = [f"total: {size(total)}, of which {size(wal)} are WAL"] if total else []
+    return Result([*result.text, *lines], {**result.document, "total_bytes": total, "wal_bytes": wal})
 
 
 def with_files(result: Result, status: Status | None, now: datetime) -> Result:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from haop.agent.maintenance import DATABASE
 from haop.backup.config import Offsite, archive_with_files
+from haop.backup.space import MORE_SPACE, Estimate
 from haop.backup.store_hint import store_hint
 from haop.cli.output import Result, status
 from haop.core.cluster import Cluster
@@ -20,7 +21,7 @@ _PLAN_SCHEMA = "haop.protect/1"
 _PURPOSES = {"wal_keep_size": "the most WAL that is kept for haop", "summarize_wal": "for incremental backups"}
 
 
-def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
+def plan(planned: Plan, protection: Protection, space: Estimate, *, is_last: bool) -> Result:
     """Return all that haop will add; as a document only if nothing follows."""
     document = {
         "schema": _PLAN_SCHEMA,
@@ -35,11 +36,12 @@ def plan(planned: Plan, protection: Protection, *, is_last: bool) -> Result:
         "hba_lines": planned.facts.rules,
         "settings": planned.facts.missing_settings,
         "mounts_without_backup": planned.mounts_without_backup,
+        "space": space.document,
     }
-    return Result(_plan_lines(planned, protection, is_detailed=is_last), document if is_last else None)
+    return Result(_plan_lines(planned, protection, space, is_detailed=is_last), document if is_last else None)
 
 
-def _plan_lines(planned: Plan, protection: Protection, *, is_detailed: bool) -> Iterator[str]:
+def _plan_lines(planned: Plan, protection: Protection, space: Estimate, *, is_detailed: bool) -> Iterator[str]:
     """Yield the plan. Before a question it is short, so that a screen of 24 lines has room for the mounts, too."""
     facts = planned.facts
     yield f"plan: protect {planned.container.name} (PostgreSQL {planned.spec.postgres}), with no restart"
@@ -47,8 +49,8 @@ def _plan_lines(planned: Plan, protection: Protection, *, is_detailed: bool) -> 
     yield f"  roles     {ADMIN} (a superuser), {', '.join(planned.roles)}, {setup.GROUP}"
     yield f"  database  {DATABASE}"
     yield from _detailed_settings(facts) if is_detailed else _short_settings(facts)
-    yield "beside it:"
-    yield f"  backups   {protection.backup}"
+    yield f"beside it, with the backups in {protection.backup}:"
+    yield f"  backups   {space.summary}"
     yield f"  services  {planned.spec.name}-backup-1; {planned.spec.name}-guard-1, with Docker's socket"
     yield f"  folder    {planned.root}"
     if planned.secrets:
@@ -63,6 +65,8 @@ def _plan_lines(planned: Plan, protection: Protection, *, is_detailed: bool) -> 
         yield f"note: no backup has {', '.join(planned.mounts_without_backup)}, which only the database mounts"
     if protection.is_same_disk:
         yield "note: the backups are on the disk of the database; if it fails, both are gone"
+    if space.shortage:
+        yield f"warning: {space.shortage}; {MORE_SPACE}"
     yield "to remove all but the backups: haop protect --undo"
 
 

@@ -11,7 +11,8 @@ def with_plan(result: Result, plan: StorePlan | None) -> Result:
     """Return a command's plan, followed by what goes into the store."""
     if not plan:
         return result
-    return _extended(result, _plan_lines(plan), {"store": plan.access.url})
+    space = {"space": plan.space.document} if plan.space else {}
+    return _extended(result, _plan_lines(plan), {"store": plan.access.url, **space})
 
 
 def with_result(result: Result, done: StoreResult | None, *, is_running: bool = True) -> Result:
@@ -36,6 +37,8 @@ def _plan_lines(plan: StorePlan) -> Iterator[str]:
     )
     password = "a new password" if plan.is_password_new else "OFFSITE_PASSWORD"
     yield f"offsite: {plan.access.url} gets {content}, encrypted with {password}"
+    if plan.space:
+        yield f"space: {plan.space.summary}"
     if plan.replaces:
         yield f"note: {plan.replaces} gets no more copies; its backups stay, and need its own recovery file"
     if plan.refuses_deletion:

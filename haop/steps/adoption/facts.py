@@ -9,6 +9,7 @@ from haop.application.adoption_record import Account, AdoptedVolume, AdoptionRec
 from haop.application.compose_project import ComposeProject
 from haop.application.exposure import Move
 from haop.application.override import Override
+from haop.backup.space import Estimate
 from haop.core.operations.init import Protection
 from haop.model.config.spec import ClusterSpec
 from haop.model.versions import POSTGRES_VERSIONS
@@ -124,6 +125,7 @@ class OldServer:
     rules: tuple[str, ...]
     hba_weak_auth: bool  # pg_hba.conf admits remote clients with trust, password or md5
     hba_restricts: bool = False  # pg_hba.conf limits remote clients by role, database or TLS
+    database_bytes: int = 0  # `bytes` without the WAL
     protecting: int = 0  # the receivers of `haop protect`
     hba_file: str = ""
     hba_trust_lines: tuple[tuple[int, str], ...] = ()  # pg_hba.conf lines that trust remote clients: number, text
@@ -226,6 +228,8 @@ class AdoptionPlan:
     dump: Dump | None = None
     start: str | None = None  # the command of its `OverridePlacement`
     protection: Protection = field(default_factory=Protection)
+    database_bytes: int = 0
+    space: Estimate | None = None  # of new backups
     was_protected: bool = False
     secrets: Move | None = None  # None: they stay where they are
 

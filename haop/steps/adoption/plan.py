@@ -22,6 +22,8 @@ from haop.application import (
     start_command,
 )
 from haop.application.adoption_record import AdoptionRecord, Dump
+from haop.backup.folder import estimate_new
+from haop.backup.space import MORE_SPACE
 from haop.clients.docker.compose import check_version
 from haop.clients.docker.containers import Containers
 from haop.clients.docker.volumes import exists
@@ -281,8 +283,16 @@ def with_protection(adoption: AdoptionPlan, protection: init.Protection, *, has_
         message = f"{protection.backup} is on the disk of the database: if it fails, both are gone"
         hint = "--offsite copies the backups elsewhere, also later"
         adoption = replace(adoption, remarks=(*adoption.remarks, Remark(code="same-disk", message=message, hint=hint)))
+    if protection.backup and not adoption.was_protected:
+        adoption = _with_space(adoption, protection.backup, has_store=has_store)
     check_config(project_files(adoption)[CONFIG])
     return adoption
+
+
+def _with_space(adoption: AdoptionPlan, repository: str, *, has_store: bool) -> AdoptionPlan:
+    found = estimate_new(repository, adoption.spec.postgres, adoption.database_bytes, has_store=has_store)
+    short = [Remark(code="backup-space", message=found.shortage, hint=MORE_SPACE)] if found.shortage else []
+    return replace(adoption, space=found, remarks=(*adoption.remarks, *short))
 
 
 def system_identifier(adoption: AdoptionPlan) -> str | None:

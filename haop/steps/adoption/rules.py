@@ -122,6 +122,7 @@ def build_plan(
         container=old,
         taken=data_volume,
         spec=spec,
+        database_bytes=server.database_bytes,
         environment=environment | container_settings.env_entries(old),
         accounts=tuple(accounts.values()),
         remarks=(

@@ -50,6 +50,7 @@ class Plan:
     facts: ServerFacts
     has_roles: bool  # of haop, as from a project whose folder is lost
     mounts_without_backup: tuple[str, ...]
+    database_bytes: int
     roles: tuple[str, str] = _ROLES
     secrets: exposure.Move | None = None  # None: they stay in the project folder
 
@@ -175,6 +176,7 @@ def examine(found: OldContainer, root: Path, database: str | None, former: Clust
         facts=facts,
         has_roles=has_roles,
         mounts_without_backup=inside.docker.mounts_without_backup(found, server),
+        database_bytes=server.database_bytes,
         secrets=exposure.plan_for(root, found.project),
     )
 

@@ -11,6 +11,7 @@ SELECT json_build_object(
     'checksums', current_setting('data_checksums') = 'on',
     'tls', current_setting('ssl') = 'on',
     'bytes', (SELECT sum(pg_database_size(oid)) FROM pg_database) + (SELECT coalesce(sum(size), 0) FROM pg_ls_waldir()),
+    'database_bytes', (SELECT sum(pg_database_size(oid)) FROM pg_database),
     'superuser', pg_get_userbyid(10),
     'locale', (SELECT json_build_array(pg_encoding_to_char(encoding), datcollate, datctype)
         FROM pg_database WHERE datname IN ('postgres', 'template1') ORDER BY datname LIMIT 1),
