@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import ClassVar, Self
 
@@ -58,9 +58,8 @@ class Archive(Sidecar):
     second_host: str | None = None  # another one, with a repository of its own at that path
     times: tuple[str, ...] = ("03:00",)  # times of day, UTC
     full_seconds: float = 7 * _DAY
-    adaptive: bool | None = (
-        None  # without incremental backups, one is taken only when it pays; None: the key is missing
-    )
+    adaptive: bool = False  # without incremental backups, one is taken only when it pays
+    names_adaptive: bool = field(default=False, compare=False)  # haop.toml has that key
     keep_seconds: float | None = 30 * _DAY  # None: nothing is pruned
     ambiguous_keep: str | None = None  # the 6 of `keep = "6m"`
     keep_weekly: int = 0  # backups beyond `keep_seconds`
@@ -82,14 +81,14 @@ class Archive(Sidecar):
             return None
         ambiguous_keep = minutes_or_months(str(table.values.get("keep")))
         keep_seconds = table.duration("keep", 30 * _DAY)
-        adaptive = table.flag("adaptive", default=False)
         made = cls(
             repository=table.folder("repository", FOLDER, A_FOLDER, on_host=True) or "",
             host=table.matching("host", _HOST, "the name of a host"),
             second_host=table.matching("second_host", _HOST, "the name of a host"),
             times=table.times_of_day("times", "03:00"),
             full_seconds=table.duration("full_every", 7 * _DAY),
-            adaptive=adaptive if "adaptive" in table.values else None,
+            adaptive=table.flag("adaptive", default=False),
+            names_adaptive="adaptive" in table.values,
             keep_seconds=None if ambiguous_keep else keep_seconds,
             ambiguous_keep=ambiguous_keep,
             keep_weekly=table.integer("keep_weekly", at_least=0, default=0),

@@ -140,7 +140,7 @@ def test_week_without_a_backup_is_no_jump_of_the_clock(folder, jump, extra_days)
     assert int(*backups.run("keep_for_schedule")) / DAY == pytest.approx(10 + extra_days, abs=0.01)
 
 
-@pytest.mark.parametrize(("adaptive", "keep", "days"), [(None, 30, 15), (True, 30, 22), (True, 10, 10)])
+@pytest.mark.parametrize(("adaptive", "keep", "days"), [(False, 30, 15), (True, 30, 22), (True, 10, 10)])
 def test_store_keeps_the_backup_before_half_of_keep(adaptive, keep, days):
     assert Archive(repository="/b", adaptive=adaptive, keep_seconds=keep * DAY).undeletable_seconds == days * DAY
 

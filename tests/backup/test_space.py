@@ -3,7 +3,6 @@
 import shutil
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -13,7 +12,6 @@ from haop.backup.space import estimate
 from haop.cli.output import adopt
 from haop.cli.output import backup as output
 from haop.core.operations.init import Protection
-from haop.diagnostics.doctor.checks.backups import daily_full
 from haop.model.text import size
 from haop.steps.adoption import plan
 from tests.backup.test_schedule import Backups
@@ -25,7 +23,7 @@ pytestmark = pytest.mark.quick
 GB = 2**30
 
 
-@pytest.mark.parametrize(("postgres", "adaptive"), [(16, True), (16, None), (17, True)])
+@pytest.mark.parametrize(("postgres", "adaptive"), [(16, True), (16, False), (17, True)])
 def test_manual_has_the_estimate_for_ten_gigabytes(postgres, adaptive):
     archive = Archive(repository="/b", adaptive=adaptive, keep_weekly=4, keep_monthly=3)
     found = estimate(archive, postgres, 10 * GB, has_store=False)
@@ -47,17 +45,6 @@ def test_plan_of_an_adoption_has_the_space_and_warns_of_a_small_disk(folder, is_
         text = "\n".join(result.text)
         assert f"{size(made.space.year_bytes)} after a year, here and offsite" in text
         assert ("backup-space" in text) == is_large
-
-
-def test_doctor_names_the_key_and_the_saved_space():
-    facts = SimpleNamespace(
-        spec=SimpleNamespace(sidecars={"backup": Archive(repository="/b")}),
-        protection=SimpleNamespace(daily_full_backup_bytes=GB),
-        path=str,
-    )
-    (finding,) = daily_full.judge(facts)
-    assert "save about 24.8 GB" in finding.message  # 31 backups against 6, which need 6 more days of WAL
-    assert "adaptive = true" in finding.hint
 
 
 def test_list_has_the_total_of_backups_and_wal(folder):

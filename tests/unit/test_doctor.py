@@ -23,7 +23,7 @@ from haop.diagnostics.doctor.checks.cluster import CLUSTER
 from haop.diagnostics.doctor.checks.hazards import HAZARDS
 from haop.diagnostics.doctor.checks.unreplicated import UNREPLICATED
 from haop.diagnostics.doctor.examination import REGISTRY, judge
-from haop.diagnostics.doctor.facts import Facts, GitFacts, ProjectFacts, StackFacts
+from haop.diagnostics.doctor.facts import Facts, GitFacts, ProjectFacts, ProtectionFacts, StackFacts
 from haop.model import catalogue
 from haop.model.config.hosts import NO_HOSTS, HostSpec, HostsSpec
 from haop.model.config.sections import ComposeSpec
@@ -471,6 +471,16 @@ CASES: list[tuple[str, Change, Severity, str | None, str]] = [
         None,
         "6 minutes or 6 months",
     ),
+    (
+        "backup-daily-full",
+        lambda facts: replace(
+            spec(sidecars={"backup": Archive(repository="/b")})(facts),
+            protection=ProtectionFacts(daily_full_backup_bytes=2**30),
+        ),
+        Severity.INFO,
+        None,
+        "would save about 24.8 GB",  # 31 backups against 6, which need 6 more days of WAL
+    ),
     ("pooler-prepared-statements", lambda facts: replace(facts, pooler="1.20.1"), W, None, "need PgBouncer 1.21"),
     ("certificate-ends", certificate_expiry("db1", 30), W, "db1", "of db1 ends on"),
     ("certificate-ends", certificate_expiry("db1", 2), E, "db1", "of db1 ends on"),
@@ -617,7 +627,7 @@ def test_unexamined_check_never_passes() -> None:
     # These need only haop.toml, .env and this machine.
     alone = {"env-unusable", "env-readable", "secrets-readable", "image-floating", "single-host", "sync-one-standby"}
     alone |= {"salvage-large", "folder-writable", "engine-lets-in", "backup-keep-ambiguous", "env-variable"}
-    alone |= {"file-backup-readable"}
+    alone |= {"file-backup-readable", "backup-daily-full"}
     assert passed == alone | {"data-in-folder", "program-missing", "interrupted", "secrets-in-environment"}
     assert examination.findings == ()
     assert doctor.document(examination, ())["not_examined"] == len(examination.ended(CheckOutcome.NOT_EXAMINED))

@@ -64,7 +64,7 @@ def _backups(cluster: Cluster) -> Health | Gap:
 def _daily_full_backup_bytes(cluster: Cluster) -> int | Gap:
     spec = cluster.project.spec
     archive = spec.sidecars.get(Archive.name)
-    if not isinstance(archive, Archive) or archive.adaptive is not None or VERSIONS[spec.postgres].incremental_backups:
+    if not isinstance(archive, Archive) or archive.names_adaptive or VERSIONS[spec.postgres].incremental_backups:
         return 0
     try:
         found = BackupService.of(cluster).read(nowait=True).backups
