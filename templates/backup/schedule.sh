@@ -60,7 +60,10 @@ backup_pays() {  # the newest backup, that time
 }
 
 # Whether the schedule has had no reason for a newer backup, until two hours ago: a backup needs time.
-is_backup_unneeded() { is_adaptive && ! backup_pays "$1" "$(last_scheduled_time "$(($(date +%s) - 7200))")"; }  # the newest backup
+is_backup_unneeded() {  # the newest backup; nobody asks about one of the last day, and the answer may cost a session
+    [ "${HAOP_ADAPTIVE:-}" ] && present=$(date +%s) && [ "$((present - $(time_of "$1")))" -gt 86400 ] && is_adaptive &&
+        ! backup_pays "$1" "$(last_scheduled_time "$((present - 7200))")"
+}
 
 settings_digest() {  # prints a text that changes with the settings, and with the rules for logins
     query_primary "SELECT sha256(textsend(string_agg(concat(name, '=', reset_val, pending_restart), ' ' ORDER BY name)))

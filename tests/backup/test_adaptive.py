@@ -73,7 +73,7 @@ def test_wal_of_the_working_day_waits_for_the_night(folder):
 @pytest.mark.parametrize(("keys", "before"), [("", ""), ("adaptive = true", "incremental_backups=yes;")])
 def test_existing_project_and_incremental_backups_keep_the_daily_schedule(folder, keys, before):
     backups = Adaptive(folder, hours_ago=3, keys=keys)
-    backups.add(1)
+    backups.add(2)
     assert backups.run(f"{before} due_backup") == ["changes"]
     assert "unneeded yes" not in backups.run(f"{before} health")
 
