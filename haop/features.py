@@ -39,6 +39,7 @@ FEATURES = [
     "haop.backup.files",
     "haop.steps.protect",
     "haop.restore.machine",
+    "haop.restore.drill",
 ]
 # The features whose hooks also work on a server that haop only observes.
 OF_ANY_SERVER = (
@@ -49,6 +50,7 @@ OF_ANY_SERVER = (
     "haop.application",
     "haop.backup.files",
     "haop.restore.machine",
+    "haop.restore.drill",
 )
 
 

@@ -241,6 +241,7 @@ class Offsite(Sidecar):
     region: str = ""
     limit: str = "0"  # bytes per second, as rclone writes them; 0: none
     include_configuration: bool = False
+    drill_seconds: float | None = None  # between two scheduled drills; 0: never; None: the owner has not chosen
     port: int = 0
     image: str | None = _IMAGE
 
@@ -256,6 +257,7 @@ class Offsite(Sidecar):
         sftp = SftpAddress(user=url["user"], host=url["host"], port=int(url["port"] or SSH_PORT)) if url else None
         if sftp and not 0 < sftp.port < 2**16:
             raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp.port}")
+        drill_seconds = table.duration("drill_every", -1.0)
         is_one = isinstance(table.values.get("host_key"), str)
         pinned = (table.text("host_key", None) or "",) if is_one else table.texts("host_key")
         made = cls(
@@ -266,12 +268,17 @@ class Offsite(Sidecar):
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
             include_configuration=table.flag("include_configuration", default=False),
+            drill_seconds=drill_seconds if drill_seconds >= 0 else None,
             image=table.matching("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
         )
         table.close()
         if not made.store:
             raise SpecError(table.key("store"), f"missing; expected {_EXPECTED}")
         return made
+
+    @property
+    def has_guard_threads(self) -> bool:
+        return bool(self.drill_seconds)
 
     @property
     def required_keys(self) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ class OffsiteDrill:
     is_restored: bool  # False: there was no room for a copy, and the objects were only verified as a stream
     problems: tuple[str, ...] = ()  # why a lost machine would not come back whole; with none the drill has passed
     lacks: tuple[str, ...] = ()  # what else a lost machine would lack, by the owner's choice
+    failures: int = 0  # in a row, with this one
 
 
 LAST_OFFSITE_DRILL = Record(

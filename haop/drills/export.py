@@ -65,8 +65,8 @@ def markdown(runs: Suite) -> str:
     lines = [f"| {' | '.join(cells)} |" for cells in rows]
     lines.insert(1, f"|---|---|{'---:|' * (len(summary.HEADINGS) - 2)}")
     reasons = [_reasons(report) for series in runs.series for report in series.reports if report.verdict.reasons]
-    skipped = [f"- not possible here: {name} ({_escape(reason)})" for name, reason in runs.unavailable.items()]
-    stopped = [f"- ended early: {_escape(runs.stopped)}"] if runs.stopped else []
+    skipped = [f"- not possible here: {name} ({escape_markdown(reason)})" for name, reason in runs.unavailable.items()]
+    stopped = [f"- ended early: {escape_markdown(runs.stopped)}"] if runs.stopped else []
     first = [f"**{caveat}**", ""] if (caveat := summary.caveat(runs.reports)) else []
     return (
         "\n".join([*first, f"### haop drill: {runs.worst}", "", *lines, "", *stopped, *reasons, *skipped]).rstrip()
@@ -75,10 +75,10 @@ def markdown(runs: Suite) -> str:
 
 
 def _reasons(report: Report) -> str:
-    return f"- **{report.fault}** {report.verdict.result}: {_escape('; '.join(report.verdict.reasons))}"
+    return f"- **{report.fault}** {report.verdict.result}: {escape_markdown('; '.join(report.verdict.reasons))}"
 
 
-def _escape(text: str) -> str:
+def escape_markdown(text: str) -> str:
     """Escape the characters that are markup in Markdown or HTML."""
     return "".join(f"&#{ord(each)};" if each in "\\`*_[]<>|&#" else each for each in one_line(shortened(text)))
 

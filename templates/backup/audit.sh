@@ -58,3 +58,27 @@ SELECT format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), :'reader
 SQL
     (PGOPTIONS=$options as_owner -c "$2")
 }
+
+# For the offsite drill: prints the following lines, and then the verdict of `audit`.
+#
+#   token TOKEN                  the commit of a drill
+#   relation DATABASE TABLE      by their OIDs; with the table 0, the database itself
+drill() {
+    (
+        PGOPTIONS="$PGOPTIONS ${login_triggers:+-c event_triggers=off}"
+        if [ "$(maintain_copy -c "SELECT to_regclass('public.offsite_drill')")" ]; then
+            maintain_copy -c "SELECT 'token ' || token FROM public.offsite_drill WHERE token ~ '^[0-9a-f]+\$'"
+        fi
+        maintain_copy -F ' ' <<'SQL' >"$private/databases"
+SELECT oid, datallowconn, regexp_replace(encode(textsend(datname::text), 'hex'), '..', '%\&', 'g') FROM pg_database WHERE datconnlimit <> -2
+SQL
+        while read -r oid allows address; do
+            if [ "$allows" = t ]; then  # a database that cannot be opened is not listed
+                psql_in_copy -d "postgresql:///$address" </dev/null \
+                    -c "SELECT 'relation $oid ' || oid FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'm') AND oid >= 16384" || continue
+            fi
+            echo "relation $oid 0"
+        done <"$private/databases"
+    )
+    audit "$(maintain_copy -c 'SELECT current_database()')" 'SELECT 1'
+}

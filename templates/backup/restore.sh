@@ -24,6 +24,7 @@ fetch() {  # WAL file name, destination: PostgreSQL's restore_command
 #   standby                 the data directory stays, as that of a stopped standby
 #   table ...               see table.sh; the data directory is deleted
 #   audit DATABASE QUERY    checks the data as audit.sh says, and deletes the data directory
+#   drill                   the same, with a list of its tables, and without pauses: its caller has a low priority
 #
 # To standard error it prints the line "damaged ID" if a backup differs from its manifest, and "uncombinable ID" if
 # that backup cannot be used with its parents.
@@ -197,7 +198,7 @@ wait_throttled() {
         while script_is_running; do
             sleep 0.5
             # Flushing during the copy shortens the final flush. That would not report an error again, so the copy ends.
-            case $purpose in primary | separate | standby) (flush "${folder%/*}") || break ;; esac
+            case $purpose in primary | separate | standby | drill) (flush "${folder%/*}") || break ;; esac
         done
         kill -KILL "$worker"  # it may be stopped
     } >/dev/null 2>&1 5>&- 7<&- &

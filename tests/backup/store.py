@@ -15,6 +15,7 @@ from moto.s3.models import FakeKey
 from werkzeug.serving import make_server
 
 KEY_ID, KEY, BUCKET = "AKIATEST", "a/secret+key", "backups"
+READ_ONLY_KEY_ID = "AKIAREADER"  # with the same secret
 _SKEW = timedelta(minutes=15)  # Amazon's limit
 # For each list of versions moto copies the contents of all objects, and keeps the copies: gigabytes in one module.
 FakeKey.__deepcopy__ = lambda self, _: self
@@ -39,6 +40,7 @@ class Store:
         self.locked = False
         self.lost_answers = 0
         self.requests: list[tuple[str, str, int]] = []  # method, URL, bytes sent
+        self.read_only_requests: list[tuple[str, str]] = []  # method and URL, also of the refused ones
         self.overwrites: list[str] = []  # also the refused ones
         self._written: set[str] = set()
         self._moto = DomainDispatcherApplication(create_backend_app)
@@ -83,7 +85,11 @@ class Store:
         if not fields:
             return "403 AccessDenied"
         known, _, region, service, _ = fields["Credential"].split("/")
-        if known != KEY_ID:
+        if known == READ_ONLY_KEY_ID:
+            self.read_only_requests.append((environ["REQUEST_METHOD"], environ["RAW_URI"]))
+            if environ["REQUEST_METHOD"] not in {"GET", "HEAD"}:
+                return "403 AccessDenied"
+        elif known != KEY_ID:
             return "403 InvalidAccessKeyId"
         headers = {
             name: environ.get(f"HTTP_{name.upper().replace('-', '_')}", environ.get(name.upper().replace("-", "_"), ""))

@@ -9,12 +9,17 @@ from pathlib import Path, PurePosixPath
 
 def folders_of(pid: int, target: str) -> list[str]:
     """Return this machine's paths of the folder that a process has mounted at `target`; none if that is unknown."""
+    return [*filter(os.path.isdir, paths_of(pid, target))]
+
+
+def paths_of(pid: int, target: str) -> list[str]:
+    """Return the paths that the folder or file which a process has mounted at `target` has in this one's mounts."""
     found = []
     for device, folder, _ in [each for each in _mounts(str(pid)) if each[2] == target][-1:]:
         for other_device, root, point in _mounts("self"):
             if other_device == device and PurePosixPath(folder).is_relative_to(root):
                 found.append(str(point / PurePosixPath(folder).relative_to(root)))
-    return [*filter(os.path.isdir, found)]
+    return found
 
 
 def _mounts(process: str) -> Iterator[tuple[str, str, str]]:

@@ -46,6 +46,13 @@ class LastDrill:
         else:
             LAST_OFFSITE_DRILL.update(Path(self.folder), change)
 
+    def forget(self) -> None:
+        """Remove the result."""
+        if self.members:
+            client.delete(self.members, Path(self.folder), self.key)
+        else:
+            LAST_OFFSITE_DRILL.remove(Path(self.folder))
+
 
 def store_digest(variables: Mapping[str, str]) -> str:
     """Return a digest of the store and the password among a recovery file's variables; a new key keeps it. Pure."""

@@ -26,6 +26,8 @@ from haop.system.progress import Progress
 from haop.system.waiting import wait_until
 
 _FIRST_COPY_SECONDS = 150.0  # two rounds of the service, and the upload of a small backup
+_NEW_DATABASE_BYTES, _DRILL_DAYS = 30 * 2**20, 30
+_SCHEDULE = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"drill_every": f"{_DRILL_DAYS}d"}))
 _CONSENT = Edit(CONFIG, partial(toml_text.with_table, table=Offsite.name, values={"include_configuration": True}))
 
 
@@ -35,6 +37,7 @@ class Owner:
 
     project: Project | None = None  # None: it has none yet
     identifier: Callable[[], str | None] = lambda: None  # asks for its system identifier; None: a new database
+    bytes: Callable[[], int | None] = lambda: _NEW_DATABASE_BYTES  # asks for its size; None: unknown
     in_container: bool = True  # where its offsite service runs
     is_over_hosts: bool = False
 
@@ -48,6 +51,9 @@ class StorePlan:
     is_password_new: bool
     refuses_deletion: bool
     replaces: str | None  # the URL of the project's present store, if that is another one
+    drill_seconds: float  # between two scheduled drills; 0: the owner has turned them off
+    database_bytes: int | None  # without compression; None: unknown
+    file_bytes: int = 0  # of the application's files, if the command has measured them
     space: Estimate | None = None  # for a project that has backups; the plan of a new one has its own
 
 
@@ -80,7 +86,11 @@ def plan(access: StoreAccess, owner: Owner, progress: Progress, *, writes: bool)
         if content == "backups" and not is_present and identifier != owner.identifier():
             raise Refused(f"--offsite: {access.url} has the backups of another database", hint=_way_out(access))
         refuses_deletion = writes and _run(client, "probe") == "kept"
+    offsite = owner.project.spec.sidecars.get(Offsite.name) if owner.project else None
+    chosen = offsite.drill_seconds if isinstance(offsite, Offsite) else None
     return StorePlan(
+        drill_seconds=_DRILL_DAYS * 86400 if chosen is None else chosen,
+        database_bytes=owner.bytes(),
         access=client.access,
         includes_configuration=not owner.is_over_hosts,
         is_password_new=not access.password,
@@ -93,6 +103,8 @@ def configure(cluster: Cluster, planned: StorePlan) -> Cluster:
     """Write the store into `haop.toml`, `.env` and the recovery file, and return the cluster that `up` must apply."""
     consent = (_CONSENT,) if planned.includes_configuration else ()
     edited = cluster.edited(*planned.access.edits, *consent)
+    if isinstance(offsite := edited.project.spec.sidecars[Offsite.name], Offsite) and offsite.drill_seconds is None:
+        edited = edited.edited(_SCHEDULE)
     render.check(edited.project, edited.stack())
     recovery_file.update(edited.project)
     recovery_file.save_untested(cluster.project)  # `.env` may have the only password of the present store

@@ -230,7 +230,7 @@ def _plan_protection(store: "OffsiteSetup", root: Path, plan: "AdoptionPlan | Ad
 
     if isinstance(plan, AdoptionPlan) and not plan.was_protected:
         store.require_backups(plan.protection.backup)
-        store.test(Owner(identifier=lambda: system_identifier(plan)))
+        store.test_for_container(plan.container, Owner(identifier=lambda: system_identifier(plan)))
     elif store.text is not None:
         store.test_for(Cluster.of(load_folder(root)))
     _choose_files(store.files, root, plan)

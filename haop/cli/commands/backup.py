@@ -115,11 +115,13 @@ app.command()(changes)
 def verify(
     ctx: typer.Context,
     ids: Annotated[list[str] | None, typer.Argument(metavar="[BACKUP]...", help="Default: all.")] = None,
+    offsite: Annotated[bool, typer.Option("--offsite", help="Read what a lost machine needs of the store.")] = False,
 ) -> None:
     """Read every byte of backups and every record of the WAL, and report what is damaged.
 
     This shows that nothing has changed on the disk. Only a restore proves that a backup can be restored:
     haop drill restore. Without BACKUP, it also reads all snapshots of the application's files, wherever they are.
+    With --offsite it reads the newest backup, its WAL and the files from the offsite store, and needs no disk space.
 
     \b
     Exit codes: 0 no damage, 3 something is damaged.
@@ -127,7 +129,15 @@ def verify(
     \b
     Examples:
       haop backup verify
+      haop backup verify --offsite
     """
+    if offsite:
+        from haop.cli.drill import offsite as of_store
+
+        if ids:
+            raise Refused("--offsite reads the backup that a lost machine needs", hint="name no backup")
+        of_store.verify(ctx)
+        return
     from haop.backup import commands
     from haop.backup.files import commands as files
 

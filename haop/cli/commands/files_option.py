@@ -29,6 +29,7 @@ class FilesSetup:
     may_ask: bool = False
     as_json: bool = False
     edit: Edit | None = None
+    bytes: int = 0  # of the files that are to be backed up, once they are measured
 
     def __post_init__(self) -> None:
         self.exclude = [each.rstrip("/") for each in self.exclude]
@@ -61,6 +62,7 @@ class FilesSetup:
         show(Result(planned.lines()), self.as_json)
         if self.is_wanted or terminal.agrees("Back up these files, too?"):
             self.edit = setup.config_edit(self.exclude, is_on=True)
+            self.bytes = sum(each.bytes for each in planned.sizes.values())
 
     def choose_for(self, spec: ClusterSpec, application: Application | None, image: str) -> None:
         """Choose for a project that exists. Only the options change its earlier choice."""

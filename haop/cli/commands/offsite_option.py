@@ -1,5 +1,6 @@
 """`--offsite` of protect, adopt and init: the store is tested before the command's own work, and turned on after it."""
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -7,22 +8,27 @@ import typer
 
 from haop.backup import commands, post_restore
 from haop.backup.config import Archive
+from haop.backup.files.task import Task
 from haop.backup.store import changes, recovery_file, setup
 from haop.backup.store.setup import Owner, StorePlan, StoreResult
 from haop.cli.commands import store_options
 from haop.cli.commands.files_option import FilesSetup
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
+from haop.clients.postgres.connection import STALL_SECONDS, connected
 from haop.core.cluster import Cluster
 from haop.core.operations import up
 from haop.core.project import CONFIG, load
-from haop.errors import Refused
+from haop.errors import HaopError, Refused
 from haop.model.finding import Finding
 from haop.model.hint import Hint
+from haop.steps.adoption.container import connect_client
+from haop.steps.adoption.facts import OldContainer
 from haop.steps.adoption.request import command_prefix, folder_in_hints
 from haop.system.dialogue import on_interrupt
 from haop.system.progress import Substeps
 
+_SIZE = "SELECT sum(pg_database_size(oid)) FROM pg_database"
 _NO_BACKUPS = "--offsite copies a folder of backups, and there is none"
 
 
@@ -36,9 +42,14 @@ class OffsiteSetup:
     may_ask: bool
     dry_run: bool = False
     files: FilesSetup = field(default_factory=FilesSetup)  # one `haop up` applies both options
-    plan: StorePlan | None = None
+    tested: StorePlan | None = None
     result: StoreResult | None = None
     failed_edits: tuple[Finding, ...] | None = None  # of the store, in the command's last `haop up`; None: not known
+
+    @property
+    def plan(self) -> StorePlan | None:
+        """The store that has passed its test, with the size of the files that it will get."""
+        return replace(self.tested, file_bytes=self.files.bytes) if self.tested else None
 
     def require_backups(self, folder: str | None) -> None:
         """Refuse a new project without a folder for backups."""
@@ -57,7 +68,7 @@ class OffsiteSetup:
         access = store_options.access(
             self.text, self.base, "--offsite", may_ask=self.may_ask, needs_password=False, of_project=present
         )
-        self.plan = setup.plan(access, owner, Terminal(), writes=not self.dry_run)
+        self.tested = setup.plan(access, owner, Terminal(), writes=not self.dry_run)
 
     def test_for(self, cluster: Cluster) -> None:
         """Test the store for a project that exists."""
@@ -68,9 +79,32 @@ class OffsiteSetup:
             message = "--offsite: the store has backups, and only the running database shows whether they are its own"
             raise Refused(message, hint="see why it does not answer: haop status; then repeat this command")
 
-        self.test(Owner(project=cluster.project, identifier=identifier, is_over_hosts=bool(cluster.project.spec.hosts)))
-        if self.plan:
-            self.plan = replace(self.plan, space=commands.estimate_space(cluster))
+        def database_bytes() -> int | None:
+            with suppress(HaopError):  # the plan then says "a whole backup"
+                for node in cluster.engine.observe().reachable:
+                    with connected(node.endpoint, cluster.accounts.admin, answer_seconds=STALL_SECONDS) as connection:
+                        return int(connection.execute(_SIZE).fetchall()[0][0])
+            return None
+
+        project = cluster.project
+        if task := Task.of(cluster) if self.text is not None else None:
+            with suppress(HaopError):  # over hosts etcd has the status, and may be down
+                self.files.bytes = task.status.read().bytes
+        self.test(
+            Owner(project=project, identifier=identifier, bytes=database_bytes, is_over_hosts=bool(project.spec.hosts))
+        )
+        if self.tested:
+            self.tested = replace(self.tested, space=commands.estimate_space(cluster))
+
+    def test_for_container(self, container: OldContainer, owner: Owner) -> None:
+        """Test the store for a database that still runs in the user's own container."""
+
+        def database_bytes() -> int | None:
+            with suppress(HaopError), connect_client() as docker:  # the plan then says "a whole backup"
+                return int(docker.sql(container, _SIZE))
+            return None
+
+        self.test(replace(owner, bytes=database_bytes))
 
     def confirm_replacement(self, terminal: Terminal) -> None:
         """Ask before a project's present store is replaced, for a command that has no question of its own."""

@@ -207,7 +207,7 @@ def _begin(
         raise Refused("name a folder for the backups with --backup, best on another disk", hint=_EXAMPLE)
     plan.require_own_backups(planned, protection.backup)
     init.require_room(planned.root, command.project_files(planned, protection))
-    store.test(Owner(identifier=lambda: planned.facts.system))
+    store.test_for_container(planned.container, Owner(identifier=lambda: planned.facts.system))
     store.files.choose(planned.application, protection.backup, planned.container.image)
     space = estimate_new(protection.backup, planned.spec.postgres, planned.database_bytes, has_store=bool(store.plan))
     show(with_plan(results.plan(planned, protection, space, is_last=dry_run), store.plan), as_json)
@@ -239,7 +239,7 @@ def _go_on(
     from haop.cli.output.store_setup import with_plan
     from haop.steps.protect import ladder
 
-    store.test(Owner(project=undone.project, identifier=lambda: planned.facts.system))
+    store.test_for_container(planned.container, Owner(project=undone.project, identifier=lambda: planned.facts.system))
     show(results.sentence(f"the backups and alerts of {undone.project.root.name} go on", is_last=False), as_json)
     protection = ladder.protection_of(undone.project.spec)
     store.files.choose_for(undone.project.spec, planned.application, planned.container.image)

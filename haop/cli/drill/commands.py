@@ -8,6 +8,7 @@ from haop.cli import habits
 from haop.cli.commands import follow
 from haop.cli.dialogue import Terminal
 from haop.cli.drill import alert, history
+from haop.cli.drill import offsite as offsite_drill
 from haop.cli.drill import run as drill_run
 from haop.cli.drill.run import Fault, RunOptions, runs_drills
 from haop.cli.help import HabitGroup, Task, listed
@@ -110,25 +111,40 @@ def run(
 @app.command()
 @Policy(also_on=("protected container",), lock="needs etcd", destroys=False, in_copied_folder="runs", traits=())
 @runs_drills
-def restore(ctx: typer.Context, *, options: RunOptions) -> None:
+def restore(
+    ctx: typer.Context,
+    *,
+    offsite: Annotated[
+        bool, typer.Option("--offsite", help="Restore from the offsite store, as after a fire.")
+    ] = False,
+    options: RunOptions,
+) -> None:
     """Prove that the backups can be restored.
 
     Restores the newest backup beside the cluster, recovers it to a moment during the drill, and deletes the copy again.
     The drill passes if the backup is whole, all indexes are sound, and the copy has exactly the writes that the test
     clients had made by then. The cluster keeps running; the disk needs space for the copy.
 
+    With --offsite it loses the machine on paper. It reads the offsite store with only the recovery file, restores the
+    database without a network, and compares it, the application's files and the images with production. It asks
+    nothing, and yields to a real restore or a failover. Without room for a copy it only verifies the objects.
+
     \b
     Exit codes:
       0  passed
-      2  there is no backup
-      3  the backup is damaged, or an objective was missed
+      2  there is no backup; with --offsite, no store
+      3  the backup is damaged, or an objective was missed; with --offsite, a lost machine would not come back whole
       4  not run: the cluster is not healthy enough
       5  inconclusive
 
     \b
     Examples:
       haop drill restore --yes
+      haop drill restore --offsite
     """
+    if offsite:
+        offsite_drill.drill(ctx, options)
+        return
     from haop.drills.scenarios import find
 
     drill_run.run(ctx, (find("restore"),), options)

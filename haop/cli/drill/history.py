@@ -57,7 +57,7 @@ def history(
 
     The newest is first. A drill became worse if its last run missed an objective and an earlier one did not, or if
     writes failed 1.5 times as long as usual, and at least 0.5 s longer. Damaged reports are skipped with a warning.
-    Drills of alerts follow in a table of their own; they have no report.
+    Offsite drills follow in a table of their own, and so do drills of alerts, which have no report.
 
     \b
     Columns:
@@ -77,11 +77,12 @@ def history(
     """
     from haop.cli.output.drill_history import history as result
     from haop.drills import history as past
+    from haop.restore.drill import history as offsite
 
     project = load_project(ctx)
     drills, since = past.history(project), past.load(past.find(project, baseline)) if baseline else None
     worse = tuple(past.regressions(drills.reports, since))
-    show(result(drills, past.alert_runs(project), worse), as_json)
+    show(result(drills, past.alert_runs(project), worse, offsite.reports(project)), as_json)
     for path, reason in drills.damaged.items():
         Terminal().caution(f"skipped damaged report {path}: {reason}")
     if worse and fail_on_regression:
@@ -113,11 +114,16 @@ def show_drill(
       haop drill show last --history > history.edn
     """
     from haop.cli.output import drill_history as results
+    from haop.cli.output import offsite_drill
     from haop.drills import history as past
+    from haop.restore.drill import history as offsite
 
     if history and (rows or as_json):
         raise Refused("--history cannot be combined with --rows or --json", hint="omit one of them")
     project = load_project(ctx)
+    if not (rows or history) and (of_store := offsite.find(project, drill)):
+        show(offsite_drill.report(of_store, offsite.page_of(project, of_store)), as_json)
+        return
     path = past.find(project, drill)
     report = past.load(path)
     if history:

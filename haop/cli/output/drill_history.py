@@ -2,9 +2,10 @@
 
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import asdict
 from pathlib import Path
 
-from haop.cli.output import Part, Result, styled, verbatim
+from haop.cli.output import Part, Result, offsite_drill, styled, verbatim
 from haop.cli.output import drill as tables
 from haop.core.cluster import Cluster
 from haop.core.operations import salvage
@@ -14,6 +15,7 @@ from haop.drills.history import AlertRun, History
 from haop.drills.report import Report
 from haop.drills.scenarios import drills
 from haop.drills.summary import anomalous_rows
+from haop.restore.drill.records import OffsiteReport
 
 
 def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
@@ -50,11 +52,15 @@ def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
     )
 
 
-def history(past: History, alerts: Sequence[AlertRun], worse: Sequence[str]) -> Result:
+def history(
+    past: History, alerts: Sequence[AlertRun], worse: Sequence[str], offsite: Sequence[OffsiteReport] = ()
+) -> Result:
     text: list[Part] = [tables.history(past.reports)] if past.reports else []
+    text += [offsite_drill.history(offsite)] if offsite else []
     text += [tables.alert_history(alerts)] if alerts else []
     text += [styled(each, "yellow") for each in worse]
     document = {**_document(past), "alerts": [*map(_alert_row, alerts)], "regressions": worse}
+    document["offsite"] = [*map(asdict, offsite)]
     return Result(text or ["no completed drills"], document)
 
 

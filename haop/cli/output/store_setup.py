@@ -5,6 +5,7 @@ from itertools import chain
 
 from haop.backup.store.setup import StorePlan, StoreResult
 from haop.cli.output import Result
+from haop.model.text import elapsed_seconds, size
 
 
 def with_plan(result: Result, plan: StorePlan | None) -> Result:
@@ -12,7 +13,7 @@ def with_plan(result: Result, plan: StorePlan | None) -> Result:
     if not plan:
         return result
     space = {"space": plan.space.document} if plan.space else {}
-    return _extended(result, _plan_lines(plan), {"store": plan.access.url, **space})
+    return _extended(result, _plan_lines(plan), {"store": plan.access.url, "drill_bytes": _drill_bytes(plan), **space})
 
 
 def with_result(result: Result, done: StoreResult | None, *, is_running: bool = True) -> Result:
@@ -39,10 +40,21 @@ def _plan_lines(plan: StorePlan) -> Iterator[str]:
     yield f"offsite: {plan.access.url} gets {content}, encrypted with {password}"
     if plan.space:
         yield f"space: {plan.space.summary}"
+    if plan.drill_seconds:
+        count = _drill_bytes(plan)
+        amount = f"about {size(count)}, less once compressed" if count else "a whole backup"
+        yield (
+            f"drill: a restore from there every {elapsed_seconds(plan.drill_seconds)} (offsite.drill_every) downloads "
+            f"{amount}, which can cost money"
+        )
     if plan.replaces:
         yield f"note: {plan.replaces} gets no more copies; its backups stay, and need its own recovery file"
     if plan.refuses_deletion:
         yield "note: the store refuses deletions, so only its own rules remove old backups"
+
+
+def _drill_bytes(plan: StorePlan) -> int | None:
+    return None if plan.database_bytes is None else plan.database_bytes + plan.file_bytes
 
 
 def _extended(result: Result, lines: Iterable[str], facts: Mapping[str, object]) -> Result:

@@ -121,7 +121,7 @@ class Feature:
         """
 
     def guard_threads(self, cluster: Cluster) -> Mapping[str, Callable[[Cluster, threading.Event], None]]:
-        """Return the feature's threads for the guard of a cluster with `[follow]` or with backups of files, by name.
+        """Return the feature's threads for the guard of a cluster whose sidecars ask for threads, by name.
 
         Each runs until the event is set; to set it restarts the guard.
         """

@@ -226,6 +226,13 @@ def script(name: str, spec: ClusterSpec) -> str:
     return _render(name, {"version": VERSIONS[spec.postgres], "container": spec.deployment.in_containers})
 
 
+def restore_files(spec: ClusterSpec) -> dict[str, str]:
+    """Render `backup.sh`, and the settings that name its libraries, for a restore that does not use `stack/`."""
+    values = {**_script_values(spec), **spec.sidecars["backup"].template_values}
+    settings_file = {"postgresql.conf": _render("postgresql.conf", _postgresql_conf_values(spec))}
+    return {"backup.sh": _render("backup.sh", values), **(settings_file if spec.managed_nodes else {})}
+
+
 def offsite_script(*, in_container: bool) -> str:
     """Render `offsite.sh` for a command that has no project."""
     return _render("offsite.sh", {"cluster": "", "container": in_container})

@@ -18,6 +18,11 @@ _USUAL_WAL = 2**30  # the default of max_wal_size; PostgreSQL reuses the files b
 _NEGLIGIBLE = 16 * 2**20  # one WAL segment, which any commit may need
 
 
+def reserve(total: int) -> int:
+    """Return the bytes that stay free for production on a disk of this size."""
+    return min(total // 10, _MOST_RESERVE)
+
+
 def shortage(needed: int, free: int, total: int) -> str | None:
     """Return the end of a sentence about a disk that lacks room for `needed` bytes and a reserve; None if it has room.
 
@@ -26,10 +31,10 @@ def shortage(needed: int, free: int, total: int) -> str | None:
     >>> shortage(2**30, 2 * 2**30, 100 * 2**30), shortage(2**30, 2**30, 5 * 2**30)
     (None, 'needs 1.0 GB and a reserve of 512.0 MB, and the disk has 1.0 GB free')
     """
-    reserve = min(needed, total // 10, _MOST_RESERVE)
-    if needed + reserve <= free:
+    kept = min(needed, reserve(total))
+    if needed + kept <= free:
         return None
-    return f"needs {size(needed)} and a reserve of {size(reserve)}, and the disk has {size(free)} free"
+    return f"needs {size(needed)} and a reserve of {size(kept)}, and the disk has {size(free)} free"
 
 
 def on_node(cluster: Cluster, node: str, needed: int, hint: str) -> list[Remark]:

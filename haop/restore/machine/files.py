@@ -138,7 +138,7 @@ class FileRestore:
 
 def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFiles | None:
     """Choose the snapshot; None if the project has not backed up its files. Refuses snapshots that cannot be read."""
-    spec, access, lineage = stored.spec, stored.access, stored.lineage
+    spec, access = stored.spec, stored.access
     if spec and not archive_with_files(spec.sidecars):
         return None
     store = jobs.store_of(access.offsite, access.variables, source.store_time)
@@ -146,12 +146,20 @@ def find(stored: StoredProject, source: Source, operator: Operator) -> StoredFil
     try:
         if not (spec or StoreClient(access).run(*as_of(source.store_time), "has_files").strip()):
             return None
-        cluster_id = env_file.values(stored.text(ENV)).get(ID_KEY)
-        listing = restore.list_snapshots(repository, source.target.time, operator)
+    except HaopError as error:
+        raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error
+    return choose(repository, stored, source, operator)
+
+
+def choose(repository: FileRepository, stored: StoredProject, source: Source, progress: Progress) -> StoredFiles:
+    """Choose the snapshot that fits the target. Refuses if there is none that can be read."""
+    lineage, cluster_id = stored.lineage, env_file.values(stored.text(ENV)).get(ID_KEY)
+    try:
+        listing = restore.list_snapshots(repository, source.target.time, progress)
         if snapshots := choice.of_cluster(listing.snapshots, cluster_id, lineage.restored_at):
             end = lineage.last_write or SYSTEM_CLOCK.now()
             chosen = choice.for_target(snapshots, source.target, lineage.repository, end)
-            manifest = restore.read_manifest(repository, listing, chosen.snapshot, operator)
+            manifest = restore.read_manifest(repository, listing, chosen.snapshot, progress)
             return StoredFiles(repository, chosen, manifest, is_latest=source.target == Target())
     except HaopError as error:
         raise Refused(f"the snapshots of the files cannot be read: {error.message}", hint=_WAYS_OUT) from error

@@ -1,5 +1,6 @@
 """Reads what an offsite store has of a lost project: its lines of backups, and its configuration."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import PurePosixPath
@@ -39,8 +40,12 @@ class StoredProject:
         return parse_spec(self.text(CONFIG)) if self.files else None
 
 
-def read(access: StoreAccess, source: Source, operator: Operator) -> StoredProject:
+def read(
+    access: StoreAccess, source: Source, operator: Operator, script: Callable[..., str] | None = None
+) -> StoredProject:
     """Choose the store's line, check that it has the target, and read its configuration. Changes nothing.
+
+    `script` runs a command of `offsite.sh`; by default in a container of its own.
 
     Raises:
         Refused: the store cannot be read, as with a wrong password, or cannot give the target.
@@ -48,7 +53,7 @@ def read(access: StoreAccess, source: Source, operator: Operator) -> StoredProje
 
     def run(*arguments: str) -> str:
         try:
-            return StoreClient(access).run(*as_of(source.store_time), *arguments)
+            return (script or StoreClient(access).run)(*as_of(source.store_time), *arguments)
         except HaopError as error:
             raise Refused(error.message, hint=error.hint) from error
 

@@ -8,8 +8,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from haop.backup.files.feature import FEATURE as FILE_BACKUP
 from haop.core.cluster import Cluster, trends
+from haop.core.cluster.feature import features
 from haop.errors import HaopError
 from haop.guard import failed_services, process
 from haop.guard.lifetime import Lifetime
@@ -36,7 +36,9 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
         "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
         "trends": partial(_sample_trends, cluster, until),
     }
-    threads |= {name: partial(work, cluster, until) for name, work in FILE_BACKUP.guard_threads(cluster).items()}
+    if any(sidecar.has_guard_threads for sidecar in cluster.project.spec.sidecars.values()):
+        for feature in features(cluster.deployment):
+            threads |= {name: partial(work, cluster, until) for name, work in feature.guard_threads(cluster).items()}
     if cluster.is_monitored:
         from haop.monitoring import of_guard  # noqa: PLC0415 - it takes memory
 

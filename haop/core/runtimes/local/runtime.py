@@ -63,6 +63,11 @@ class LocalRuntime(Runtime):
         return LocalData(self._folders)
 
     @property
+    def programs(self) -> Path:
+        """The folder of the PostgreSQL programs that the servers' user runs."""
+        return self._bindir
+
+    @property
     def run_as(self) -> RunAs:
         """The user who runs the servers."""
         return self._folders.run_as

@@ -1,0 +1,66 @@
+"""Decides when the drill runs by itself, and is the guard's thread that starts it in a process of its own."""
+
+import logging
+import sys
+import threading
+import time
+
+from haop.backup.config import Offsite
+from haop.backup.records import OffsiteDrill
+from haop.backup.store import recovery_file
+from haop.backup.store.last_drill import LastDrill, store_digest
+from haop.core.cluster import Cluster
+from haop.core.project import Project, locks
+from haop.core.project.identity import records_of
+from haop.core.state.records import pairing
+from haop.guard import process
+from haop.model.config.spec import ClusterSpec
+from haop.restore.drill.records import DRILL_ACCESS
+from haop.system import programs
+from haop.system.clock import scaled
+from haop.system.tolerance import tolerated
+
+FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 30, 960  # it doubles while a due drill gets no verdict
+PROGRAM = ("-P", "-m", "haop.restore.drill.scheduled")
+_LOG = logging.getLogger(__name__)
+_FIRST_RETRY_SECONDS = 3600.0
+
+
+def every_seconds(spec: ClusterSpec) -> float:
+    """Return the time between two scheduled drills; 0 if there are none. A rehearsal is not production."""
+    offsite = spec.sidecars.get(Offsite.name)
+    return (offsite.drill_seconds or 0) if isinstance(offsite, Offsite) and not spec.rehearsal else 0
+
+
+def is_due(last: OffsiteDrill | None, store: str, every: float, now: float) -> bool:
+    """Return whether a drill of the store with this digest is due. Pure.
+
+    A failed drill is repeated after an hour, and then ever more rarely, because each one pays for its downloads.
+    """
+    if not last or last.store != store:
+        return True
+    pause = min(every, _FIRST_RETRY_SECONDS * 4 ** min(last.failures - 1, 10)) if last.failures else every
+    return not 0 <= now - last.at < pause  # the clock may have been set back
+
+
+def is_due_for(project: Project) -> bool:
+    """Return whether this machine takes the writes, and its store needs a drill."""
+    stage, every = pairing.stage_of(project.records), every_seconds(project.spec)
+    if not every or (stage and not stage.claims_writes) or not DRILL_ACCESS.exists(project):
+        return False
+    return is_due(LastDrill.of(project).read(), store_digest(recovery_file.variables(project)), every, time.time())
+
+
+def supervise(cluster: Cluster, until: threading.Event) -> None:
+    """Start each drill that is due, until the event is set. The guard's own memory is locked, and its priority high."""
+    project, pause = cluster.project, FIRST_PAUSE_SECONDS
+    folder = project.root if records_of(project.root) == project.records else project.records
+    while not until.wait(scaled(pause)):
+        if not is_due_for(project):
+            pause = FIRST_PAUSE_SECONDS
+        elif not locks.command_record(project):
+            pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
+            program = ("nice", "-n", "19", sys.executable, *PROGRAM, str(folder))
+            with tolerated("the scheduled offsite drill did not run"):
+                for _ in programs.stream(program, _LOG.warning, environment=process.inherited_environment()):
+                    pass

@@ -1,0 +1,60 @@
+"""Runs the drill if it is due: `python -P -m haop.restore.drill.scheduled DIR`, for the guard or the timer.
+
+It exits when its standard input is closed, and its sandboxes end with it.
+"""
+
+import os
+import sys
+import threading
+from dataclasses import replace
+from pathlib import Path
+
+from haop.backup.files.task import Task, versions
+from haop.backup.store import recovery_file
+from haop.backup.store.last_drill import LastDrill, store_digest
+from haop.core.cluster import Cluster
+from haop.core.project import load_for_guard
+from haop.errors import HaopError
+from haop.restore.drill import run, schedule, summary
+from haop.restore.drill.records import DRILL_ACCESS
+from haop.system.progress import NO_PROGRESS
+
+
+def run_if_due(cluster: Cluster) -> str | None:
+    """Run the drill, and return a line for the log; None if it is not due, or the first upload is not complete."""
+    project = cluster.project
+    if not schedule.is_due_for(project):
+        return None
+    if task := Task.of(cluster):  # the drill would find what the next snapshot mends
+        status = task.status.read()
+        if not (
+            status.problems or (status.taken_at and versions(task.containers()).items() <= status.versions.items())
+        ):
+            return None
+    last = LastDrill.of(project).read()
+    is_first = not last or last.store != store_digest(recovery_file.variables(project))
+    try:
+        occasion = run.Occasion(is_scheduled=True, awaits_upload=is_first)
+        report = run.drill(cluster, DRILL_ACCESS.read(project) or {}, occasion, NO_PROGRESS)
+    except run.NotUploaded:
+        return None
+    return "; ".join(filter(None, (f"offsite drill: {summary.headline(report)}", report.caveat, *report.problems)))
+
+
+def _exit_with_input() -> None:
+    while os.read(0, 1):
+        pass
+    os._exit(1)
+
+
+def main(folder: Path) -> None:
+    threading.Thread(target=_exit_with_input, daemon=True).start()
+    try:
+        line = run_if_due(Cluster.of(replace(load_for_guard(folder), uses_folder=False)))
+    except (HaopError, OSError) as error:
+        sys.exit(str(error))
+    sys.stderr.write(f"{line}\n" if line else "")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

@@ -1,0 +1,76 @@
+"""Runs the drill without the minute between two uploads, and changes the store behind haop's back."""
+
+import json
+import subprocess
+import time
+from contextlib import contextmanager
+
+from haop.system.waiting import wait_until
+from tests.steps.protect.stack import HAOP
+
+
+@contextmanager
+def started(folder, *options):
+    """Start the drill in a process of its own."""
+    argv = (*HAOP, "drill", "restore", "--offsite", "--json", *options)
+    pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(argv, cwd=folder, text=True, **pipes) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def commits(sql):
+    """The number of commits that drills have made; `sql` runs a query in haop_maintenance."""
+    has_table = sql("SELECT count(*) FROM pg_tables WHERE tablename = 'offsite_drill'")
+    return int(sql("SELECT count(*) FROM public.offsite_drill")) if int(has_table) else 0
+
+
+@contextmanager
+def committed(folder, sql, *options):
+    """Start the drill, and yield its process once that has made its commit, or has ended."""
+    before = commits(sql)
+    with started(folder, *options) as process:
+        wait_until(
+            lambda: process.poll() is not None or commits(sql) > before,
+            deadline=120,
+            pause=0.3,
+            waiting_for="the commit",
+        )
+        time.sleep(0.5)  # for its second write to reach the repository
+        yield process
+
+
+def report_of(process, code):
+    out, errors = process.communicate(timeout=400)
+    assert process.returncode == code, out + errors
+    return json.loads(out)
+
+
+def drill(folder, sql, upload, *options, code=0):
+    """Run the drill, and return its report. `upload` restarts the offsite service, which begins with an upload."""
+    with committed(folder, sql, *options) as process:
+        if process.poll() is None:
+            upload()
+        return report_of(process, code)
+
+
+@contextmanager
+def without(store, keys):
+    """Remove objects with all their versions, as a lifecycle rule does, and bring them back afterwards."""
+    saved = {key: store.bucket.Object(key).get()["Body"].read() for key in keys}
+    assert saved
+    for key in saved:
+        store.bucket.object_versions.filter(Prefix=key).delete()
+    try:
+        yield
+    finally:
+        for key, content in saved.items():
+            store.bucket.put_object(Key=key, Body=content)
+
+
+def largest(store, prefix, *, but=None):
+    """The key of the largest object below a prefix."""
+    found = (each for each in store.bucket.objects.filter(Prefix=prefix) if not (but and but in each.key))
+    return max(found, key=lambda each: each.size).key

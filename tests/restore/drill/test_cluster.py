@@ -1,0 +1,153 @@
+"""A new cluster with a store, on each runtime: the database's part of the drill."""
+
+import time
+from functools import partial
+
+import pytest
+
+from haop.backup.store import recovery_file
+from haop.backup.store.last_drill import LastDrill
+from haop.core.cluster import Cluster
+from haop.core.operations import status
+from haop.core.project import load, load_folder
+from haop.restore.checks import room
+from haop.restore.drill import database, history, run
+from haop.restore.drill import store as drill_store
+from haop.restore.drill.production import Primary, Relation
+from haop.system.progress import NO_PROGRESS
+from haop.system.waiting import in_background, wait_until
+from tests import support as clusters
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.support import archived, take_backup, write
+from tests.backup.test_offsite import docker_bridge, start_offsite, store_path, sync_offsite
+from tests.restore.drill import support
+
+pytestmark = pytest.mark.timeout(900)
+
+
+@pytest.fixture
+def store(runtime):
+    with Store("127.0.0.1" if runtime == "local" else docker_bridge()).running() as made:
+        yield made
+
+
+def with_store(cluster, store, haop, more=""):
+    config, env = cluster.project.root / "haop.toml", cluster.project.root / ".env"
+    table = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n{more}'
+    config.write_text(f"{config.read_text()}\n{table}\n")
+    env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
+    start_offsite(haop, Cluster.of(load_folder(cluster.project.root)))
+    return Cluster.of(load(cluster.project.root))
+
+
+@pytest.fixture
+def shop(runtime, store, haop):
+    with archived(runtime) as cluster:
+        write(cluster, 1, 10)
+        made = with_store(cluster, store, haop, "include_configuration = true" * (runtime != "hosts"))
+        try:
+            yield made
+        finally:
+            clusters.destroy(made)
+
+
+def in_maintenance(cluster, statement):
+    with cluster.connected(clusters.primary_of(cluster)) as connection:
+        return connection.execute(statement).fetchone()[0]
+
+
+def drill(cluster):
+    """Run the drill in this process, with an upload just after its commit."""
+    sql = partial(in_maintenance, cluster)
+    before = support.commits(sql)
+    arguments = (cluster, recovery_file.stored(cluster.project), run.Occasion(), NO_PROGRESS)
+    result = in_background(partial(run.drill, *arguments), name="drill")
+    wait_until(
+        lambda: result.done() or support.commits(sql) > before, deadline=120, pause=0.2, waiting_for="the commit"
+    )
+    if not result.done():
+        time.sleep(0.5)
+        cluster.runtime.stop("offsite")
+        cluster.runtime.start(cluster.sidecar("offsite"))
+    return result.result(400)
+
+
+def codes(cluster):
+    return {each.code for each in status.observe(cluster).findings}
+
+
+@pytest.mark.runtimes("local", "compose")
+def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, monkeypatch):
+    assert "offsite-drill-unscheduled" in codes(shop)
+    sync_offsite(shop)
+    assert "no backup" in drill(shop).problems[0]
+    assert "offsite-drill-failed" in codes(shop)
+
+    take_backup(shop)
+    sync_offsite(shop)
+    passed = drill(shop)
+    assert (passed.verdict, passed.problems, passed.lacks, passed.tables) == ("passed", (), (), 1)
+    assert LastDrill.of(shop.project).read().is_restored
+    assert "offsite-drill-failed" not in codes(shop)
+
+    with monkeypatch.context() as patch:  # as if production had a table and a database that the WAL has not
+        catalog = Primary.catalog
+        more = {(1, 99_999): Relation("public.ghost in template1"), (99_999, 0): Relation("the database lost")}
+        patch.setattr(Primary, "catalog", lambda self: {**catalog(self), **more})
+        assert drill(shop).problems == ("the restored copy lacks public.ghost in template1, the database lost",)
+
+    shop.runtime.stop("offsite")
+    monkeypatch.setattr(drill_store, "ARRIVAL_SECONDS", 3)
+    arguments = (shop, recovery_file.stored(shop.project), run.Occasion(), NO_PROGRESS)
+    before = store.contents(store_path(shop))
+    late = run.drill(*arguments)
+    assert (late.problems[0][:33], late.tables) == ("a commit did not reach the store ", 1)
+    assert store.contents(store_path(shop)) == before
+
+    archive = support.largest(store, "shop/")
+    with support.without(store, [archive]):
+        assert "no backup can be restored" in " ".join(run.drill(*arguments).problems)
+        assert haop("-C", str(shop.project.root), "backup", "verify", "--offsite").code == 3
+    store.bucket.put_object(Key=archive, Body=before[archive][: 32 + 2 * (65536 + 16)])  # at a block of the cipher
+    cut = haop("-C", str(shop.project.root), "backup", "verify", "--offsite")
+    assert (cut.code, "differs from its checksum" in cut.out) == (3, True), cut
+    assert "is damaged" in " ".join(run.drill(*arguments).problems)
+
+
+@pytest.mark.runtimes("local", "compose")
+def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, monkeypatch):
+    take_backup(shop)
+    sync_offsite(shop)
+    with monkeypatch.context() as patch:
+        patch.setattr(room, "reserve", lambda total: total)
+        foreseen = drill(shop)
+        patch.setattr(database, "require_room", lambda *_: None)  # as if the disk filled afterwards
+        surprised = drill(shop)
+
+    for report, reason in ((foreseen, "a copy needs"), (surprised, "down to its reserve")):
+        assert (report.verdict, report.method, report.tables) == ("passed", "stream", None), report
+        assert (reason in report.caveat, "proves less" in report.caveat) == (True, True)
+        assert report.read_bytes > 2**20
+    assert not LastDrill.of(shop.project).read().is_restored
+
+    shop.runtime.stop("offsite")
+    result = LastDrill.of(shop.project).read()
+    with support.committed(shop.project.root, partial(in_maintenance, shop)) as process:
+        clusters.crash(shop)
+        assert "has yielded" in support.report_of(process, 5)["caveat"]
+    assert LastDrill.of(shop.project).read() == result
+
+
+@pytest.mark.runtimes("hosts", "compose")
+def test_schedule_runs_the_first_drill_once_the_store_has_a_backup(runtime, store, haop):
+    with archived(runtime, guard=runtime != "hosts") as cluster:
+        write(cluster, 1, 10)
+        take_backup(cluster)
+        shop = with_store(cluster, store, haop, 'drill_every = "30d"')
+        try:
+            (report,) = wait_until(lambda: history.reports(shop.project), deadline=400, pause=3, waiting_for="a drill")
+            assert (report.verdict, report.operator, report.tables) == ("passed", "the schedule", 1), report
+            assert LastDrill.of(shop.project).read().id == report.id
+            assert drill(shop).verdict == "passed"
+        finally:
+            clusters.destroy(shop)
