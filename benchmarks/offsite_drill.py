@@ -36,7 +36,10 @@ def main() -> None:
     for megabytes in parser.parse_args().megabytes:
         with support.folder() as folder:
             (folder / "store").mkdir()
-            with sftp(folder / "store", docker_bridge()) as store, stacks.running(folder / f"drill{os.getpid()}") as shop:
+            with (
+                sftp(folder / "store", docker_bridge()) as store,
+                stacks.running(folder / f"drill{os.getpid()}") as shop,
+            ):
                 os.environ.update(store.variables)
                 protect(shop, store.url, megabytes)
                 print(json.dumps({"megabytes": megabytes, **measure(shop)}, indent=2), flush=True)
@@ -131,7 +134,10 @@ def writing(shop: Stack) -> Iterator[list[float | None]]:
 def lose_machine(shop: Stack) -> str:
     """Remove all but the store and the images, and return the path of the recovery file."""
     project = shop.folder / shop.cluster
-    kept, state = shutil.copy(next(project.glob(".haop/*-recovery.env")), shop.folder.parent), state_directory_of(project)
+    kept, state = (
+        shutil.copy(next(project.glob(".haop/*-recovery.env")), shop.folder.parent),
+        state_directory_of(project),
+    )
     shop.remove()
     for each in (state, shop.folder.parent / "backups", shop.folder):
         shutil.rmtree(str(each), ignore_errors=True)

@@ -257,7 +257,7 @@ class Offsite(Sidecar):
         sftp = SftpAddress(user=url["user"], host=url["host"], port=int(url["port"] or SSH_PORT)) if url else None
         if sftp and not 0 < sftp.port < 2**16:
             raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp.port}")
-        drill_seconds = table.duration("drill_every", -1.0)
+        is_drill_chosen, drill_seconds = "drill_every" in table.values, table.duration("drill_every", 0.0)
         is_one = isinstance(table.values.get("host_key"), str)
         pinned = (table.text("host_key", None) or "",) if is_one else table.texts("host_key")
         made = cls(
@@ -268,7 +268,7 @@ class Offsite(Sidecar):
             region=table.matching("region", _REGION, "the name of a region such as eu-central-1") or "",
             limit=table.size_text("limit", _RCLONE_SIZE, per_second=True) or "0",
             include_configuration=table.flag("include_configuration", default=False),
-            drill_seconds=drill_seconds if drill_seconds >= 0 else None,
+            drill_seconds=drill_seconds if is_drill_chosen else None,
             image=table.matching("image", IMAGE, "the name of an image such as rclone/rclone:1") or _IMAGE,
         )
         table.close()

@@ -50,7 +50,7 @@ SPEC_KEYS = {
 }
 # Keys that only one runtime has. [web] is commented out: its image and its build exclude each other.
 PAGES = {"read_page", "write_page", "health_page"}
-OFFSITE = {"host_key", "store", "endpoint", "region", "limit", "include_configuration"}
+OFFSITE = {"host_key", "store", "endpoint", "region", "limit", "include_configuration", "drill_every"}
 BACKUP = {"accept_same_disk", "repository", "times", "full_every", "keep", "minimum", "test_every", "zero_loss"}
 BACKUP |= {"adaptive", "keep_weekly", "keep_monthly", "files", "files_every", "exclude"}
 RUNTIME_KEYS = {

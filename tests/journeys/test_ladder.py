@@ -17,6 +17,7 @@ from tests.backup.test_offsite import docker_bridge
 from tests.conftest import require_compose
 from tests.journeys.journey import with_miniflux
 from tests.journeys.steps import PROTECTED
+from tests.restore.drill.support import drill
 
 _BETWEEN = replace(PROTECTED, alerts=False)  # a test message takes seconds, and later steps wait for real ones
 
@@ -116,6 +117,7 @@ def lose_the_machine(journey):
     newest, copied = max(check.repository.glob("backups/*.info")).stem, check.repository / "offsite.backups"
     machine.run(f"docker restart {journey.cluster}-offsite-1")  # it begins with an upload
     wait_until(lambda: copied.exists() and newest in copied.read_text(), deadline=180, waiting_for="the upload")
+    lose_the_machine_on_paper(journey)
     (cluster,) = clusters(machine.folder)
     kept = shutil.copy(next(cluster.project.root.glob(".haop/*-recovery.env")), machine.folder.parent)
     state = state_directory_of(cluster.project.root)
@@ -127,6 +129,18 @@ def lose_the_machine(journey):
     machine.run(f"haop restore machine {kept} --production --skip-ids --yes")
     assert (machine.read("notes"), feed_titles(journey)) == ("to read", ["News"])
     journey.check(_BETWEEN)
+
+
+def lose_the_machine_on_paper(journey):
+    run = journey.machine.run
+
+    def sql(statement):
+        return run(f'docker compose exec -T db psql -U miniflux -d haop_maintenance -XAtqc "{statement}"')
+
+    report = drill(journey.machine.folder, sql, lambda: run(f"docker restart {journey.cluster}-offsite-1"))
+    tables = journey.check.sql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")
+    assert (report["verdict"], report["method"], report["tables"]) == ("passed", "restore", int(tables))
+    assert report["sampled_files"] >= 2  # the Compose file and the notes
 
 
 def adopt(journey):

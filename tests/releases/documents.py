@@ -37,6 +37,7 @@ from haop.cli.output import (
     guard,
     inventory,
     move,
+    offsite_drill,
     outcome,
     protect,
     report,
@@ -64,6 +65,7 @@ from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
 from haop.model.restore_limits import Reach, RestoreLimit, RestoreLimits
 from haop.model.service import ServiceState, State
+from haop.restore.drill.records import OffsiteReport
 from haop.restore.outcome import Check, Kind, Remark, RestoreOutcome, Verdict
 from haop.steps.follow.application.readiness import Problem, Readiness
 from haop.steps.follow.drill import FollowerDrillResult
@@ -87,7 +89,7 @@ CLUSTER = Mock(project=SimpleNamespace(spec=SPEC, root=ROOT))
 STORE = StoreResult(url="s3://backups/shop", recovery_file=ROOT / "recovery.txt", has_backup=True)
 LIMITS = RestoreLimits(RestoreLimit(Reach.POINT_IN_TIME, NOW), RestoreLimit(Reach.NOTHING))
 SPACE = Estimate(database_bytes=1, month_bytes=2, year_bytes=3, has_store=True)
-STORE_PLAN = Mock(access=Mock(url=STORE.url), space=SPACE)
+STORE_PLAN = Mock(access=Mock(url=STORE.url), space=SPACE, database_bytes=1, file_bytes=0)
 
 
 def json_keys() -> set[str]:
@@ -223,7 +225,9 @@ def _drills() -> Documents:
     yield "drill heal", drill_results.healed(interrupted, "db2", has_standbys=True)
     past = History(reports=(run,), damaged={ROOT / "drill.json": "it is empty"})
     alert = AlertRun(at=NOW, alert="test", verdict=measure.Result.PASSED, reason=None)
-    yield "drill history", drill_history.history(past, [alert], ())
+    offsite = OffsiteReport(id="1", at=NOW.isoformat(), cluster="shop", store=STORE.url, operator="ana")
+    yield "drill restore --offsite", offsite_drill.report(offsite, ROOT / "drill.html")
+    yield "drill history", drill_history.history(past, [alert], (), [offsite])
     with patch.multiple(
         drill_history, salvage=Mock(), ledger=Mock(), anomalous_rows=lambda *_: [AnomalousRow(1, "lost")]
     ):

@@ -103,6 +103,7 @@ KEYS = [
     ("offsite.host_key", ["ssh-ed25519 AAAAC3"], MOVE),
     ("offsite.image", "rclone/rclone:1.70", MOVE),
     ("offsite.include_configuration", True, MOVE),
+    ("offsite.drill_every", "7d", MOVE),
     ("offsite.limit", "1M", MOVE),
     ("offsite.region", "sa-east-1", MOVE),
     ("offsite.store", "sftp://ops@example.com/production", MOVE),

@@ -132,11 +132,14 @@ def verify(
       haop backup verify --offsite
     """
     if offsite:
-        from haop.cli.drill import offsite as of_store
+        from haop.backup.store import recovery_file
+        from haop.cli.output.offsite_drill import verified as result
+        from haop.restore.drill import run
 
         if ids:
             raise Refused("--offsite reads the backup that a lost machine needs", hint="name no backup")
-        of_store.verify(ctx)
+        cluster = open_cluster(ctx)
+        show(result(run.verify(cluster, recovery_file.stored(cluster.project), Terminal())))
         return
     from haop.backup import commands
     from haop.backup.files import commands as files

@@ -1,4 +1,4 @@
-"""drill restore --offsite, and backup verify --offsite."""
+"""drill restore --offsite."""
 
 from dataclasses import fields
 
@@ -39,12 +39,3 @@ def drill(ctx: typer.Context, options: RunOptions) -> None:
         show(Result([styled(f"written: {file}", "dim")]), options.as_json)
     if code := results.EXIT_CODES[report.verdict]:
         raise typer.Exit(code)
-
-
-def verify(ctx: typer.Context) -> None:
-    from haop.backup.store import recovery_file
-    from haop.cli.output import offsite_drill as results
-    from haop.restore.drill import run
-
-    cluster = open_cluster(ctx)
-    show(results.verified(run.verify(cluster, recovery_file.stored(cluster.project), Terminal())))

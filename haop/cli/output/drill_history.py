@@ -53,7 +53,7 @@ def catalogue(cluster: Cluster, failover_faults: Sequence[str]) -> Result:
 
 
 def history(
-    past: History, alerts: Sequence[AlertRun], worse: Sequence[str], offsite: Sequence[OffsiteReport] = ()
+    past: History, alerts: Sequence[AlertRun], worse: Sequence[str], offsite: Sequence[OffsiteReport]
 ) -> Result:
     text: list[Part] = [tables.history(past.reports)] if past.reports else []
     text += [offsite_drill.history(offsite)] if offsite else []

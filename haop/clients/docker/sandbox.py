@@ -15,7 +15,7 @@ from haop.errors import DeadlineExceeded, Refused
 from haop.system.programs import defer_signals
 from haop.system.waiting import wait_until
 
-_CPU_SHARES, _SHM_BYTES = 64, 2**28
+_CPU_SHARES, _SHM_BYTES = 256, 2**28
 _LEFTOVER_SECONDS = 5.0
 
 

@@ -178,7 +178,7 @@ def _compose_files(running: Sequence[Listed], manifest: Manifest) -> dict[str, s
 def _declared_image(text: str, service: str) -> str:
     try:
         node = yaml_nodes.parse(text)
-        for key in ("services", service, "image"):
+        for key in (0, "services", service, "image"):
             node = node.entries()[key]
     except (yaml_nodes.YamlError, KeyError):
         return ""

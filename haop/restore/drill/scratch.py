@@ -75,6 +75,7 @@ class Sandbox:
     name: str
     own: str  # a folder for secrets
     shared: str  # a folder on the watched disk
+    is_full: threading.Event  # that disk was down to its reserve
     execute: Callable[[Sequence[str], Mapping[str, str], Report], str]
 
     def run(self, *argv: str, variables: Mapping[str, str] | None = None, report: Report = lambda _: None) -> str:
@@ -103,7 +104,7 @@ class Scratch:
         """Prepare sandboxes whose names begin with `name`; without `docker`, for processes of this machine."""
         self.cluster, self.docker, self._name = cluster, docker, name
         self._stops: list[Callable[[], None]] = []
-        self._halted, self._is_full = "", False
+        self._halted = ""
 
     def halt(self, reason: str) -> None:
         """End all sandboxes; their programs raise `Halted` with this reason."""
@@ -122,13 +123,13 @@ class Scratch:
         """Keep a sandbox during the block."""
         self.check()
         name = f"{self._name}-{needs.purpose}"
-        self._is_full = self._is_full and bool(needs.beside)
-        with ExitStack() as stack, self._explained():
-            made, output, stop = (self._container if self.docker else self._folder)(stack, name, needs)
+        is_full = needs.beside.is_full if needs.beside else threading.Event()
+        with ExitStack() as stack, self._explained(is_full):
+            made, output, stop = (self._container if self.docker else self._folder)(stack, name, needs, is_full)
             self._stops.append(stop)
             stack.callback(self._stops.remove, stop)
             ready = threading.Event()
-            holder = threading.Thread(target=self._listen, args=(output, ready), daemon=True)
+            holder = threading.Thread(target=_listen, args=(output, ready, is_full), daemon=True)
             holder.start()
             if not self.docker:
                 stack.callback(holder.join)
@@ -141,27 +142,20 @@ class Scratch:
         assert self.docker
         file_workers.put(self.docker, target.name, target.shared, files)
 
-    def _listen(self, output: Iterator[bytes], ready: threading.Event) -> None:
-        with suppress(HaopError):  # the sandbox's programs fail, too
-            for chunk in output:
-                self._is_full = self._is_full or b"full" in chunk
-                ready.set()
-        ready.set()
-
     @contextmanager
-    def _explained(self) -> Iterator[None]:
+    def _explained(self, is_full: threading.Event) -> Iterator[None]:
         """Replace the error of a program that was ended by the reason for that."""
         try:
             yield
         except HaopError:
             time.sleep(0.3)  # for the holder's last word
             self.check()
-            if self._is_full:
+            if is_full.is_set():
                 raise NoRoom("the disk was down to its reserve") from None
             raise
 
     def _container(
-        self, stack: ExitStack, name: str, needs: Needs
+        self, stack: ExitStack, name: str, needs: Needs, is_full: threading.Event
     ) -> tuple[Sandbox, Iterator[bytes], Callable[[], None]]:
         docker = self.docker
         assert docker
@@ -184,7 +178,7 @@ class Scratch:
                 last.extend([line] if line != "." else [])
                 report(line)
 
-            with self._explained():
+            with self._explained(is_full):
                 gentle = ("sh", "-c", f'{_GENTLY}exec "$@"', "sh", *argv)
                 code, output = sandbox.run(docker, name, gentle, variables, receive)
                 if code:
@@ -196,10 +190,12 @@ class Scratch:
             output = stack.enter_context(sandbox.running(docker, definition))
         except sandbox.Busy:
             raise Halted("another drill is running") from None
-        made = Sandbox(name=name, own=_MEMORY, shared=_VOLUME, execute=execute)
+        made = Sandbox(name=name, own=_MEMORY, shared=_VOLUME, is_full=is_full, execute=execute)
         return made, output, partial(sandbox.remove, docker, name)
 
-    def _folder(self, _: ExitStack, name: str, needs: Needs) -> tuple[Sandbox, Iterator[bytes], Callable[[], None]]:
+    def _folder(
+        self, _: ExitStack, name: str, needs: Needs, is_full: threading.Event
+    ) -> tuple[Sandbox, Iterator[bytes], Callable[[], None]]:
         runtime = self.cluster.runtime
         assert isinstance(runtime, LocalRuntime)
         own = NODE_FOLDERS.path(self.cluster.project) / f".{name}"
@@ -207,7 +203,7 @@ class Scratch:
         start = partial(programs.stream, run_as=runtime.run_as, cwd=Path("/"))
 
         def execute(argv: Sequence[str], variables: Mapping[str, str], report: Report) -> str:
-            with self._explained():
+            with self._explained(is_full):
                 gentle = ("sh", "-c", _GENTLY + _WHILE_ALIVE, str(alive), *argv)
                 environment = {"HOME": str(own), **variables}
                 return b"".join(start(gentle, report, environment=environment)).decode(errors="replace")
@@ -217,4 +213,18 @@ class Scratch:
                 alive.unlink(missing_ok=True)
 
         holder = ("sh", "-c", _HOLDER + _LOCAL_CLEANUP, "sh", str(own), shared, str(needs.reserve // 1024))
-        return Sandbox(name=name, own=str(own), shared=shared, execute=execute), start(holder, lambda _: None), stop
+        return (
+            Sandbox(name=name, own=str(own), shared=shared, is_full=is_full, execute=execute),
+            start(holder, lambda _: None),
+            stop,
+        )
+
+
+def _listen(output: Iterator[bytes], ready: threading.Event, is_full: threading.Event) -> None:
+    """Read what a holder prints, until it ends."""
+    with suppress(HaopError):  # the sandbox's programs fail, too
+        for chunk in output:
+            if b"full" in chunk:
+                is_full.set()
+            ready.set()
+    ready.set()

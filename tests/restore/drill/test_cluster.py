@@ -9,7 +9,7 @@ from haop.backup.store import recovery_file
 from haop.backup.store.last_drill import LastDrill
 from haop.core.cluster import Cluster
 from haop.core.operations import status
-from haop.core.project import load, load_folder
+from haop.core.project import load
 from haop.restore.checks import room
 from haop.restore.drill import database, history, run
 from haop.restore.drill import store as drill_store
@@ -19,7 +19,7 @@ from haop.system.waiting import in_background, wait_until
 from tests import support as clusters
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.support import archived, take_backup, write
-from tests.backup.test_offsite import docker_bridge, start_offsite, store_path, sync_offsite
+from tests.backup.test_offsite import docker_bridge, store_path, sync_offsite
 from tests.restore.drill import support
 
 pytestmark = pytest.mark.timeout(900)
@@ -36,7 +36,7 @@ def with_store(cluster, store, haop, more=""):
     table = f'[offsite]\nstore = "s3://{BUCKET}/shop"\nendpoint = "{store.url}"\n{more}'
     config.write_text(f"{config.read_text()}\n{table}\n")
     env.write_text(f"{env.read_text()}OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=to open it\n")
-    start_offsite(haop, Cluster.of(load_folder(cluster.project.root)))
+    assert haop("-C", str(cluster.project.root), "up", "--yes").code == 3  # the backups share the disk
     return Cluster.of(load(cluster.project.root))
 
 
@@ -115,7 +115,7 @@ def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, mon
 
 
 @pytest.mark.runtimes("local", "compose")
-def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, monkeypatch):
+def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, haop, monkeypatch):
     take_backup(shop)
     sync_offsite(shop)
     with monkeypatch.context() as patch:
@@ -133,8 +133,10 @@ def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, 
     shop.runtime.stop("offsite")
     result = LastDrill.of(shop.project).read()
     with support.committed(shop.project.root, partial(in_maintenance, shop)) as process:
-        clusters.crash(shop)
+        shop.runtime.kill("db1")
         assert "has yielded" in support.report_of(process, 5)["caveat"]
+    haop("-C", str(shop.project.root), "failover", "--yes")
+    assert clusters.primary_of(shop) == "db2"
     assert LastDrill.of(shop.project).read() == result
 
 
