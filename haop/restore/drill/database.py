@@ -1,6 +1,5 @@
 """Restores the database from the store into a sandbox without a network, checks it, and compares it with production."""
 
-import re
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
@@ -31,7 +30,6 @@ from haop.system.progress import Progress
 if TYPE_CHECKING:
     from haop.system.dialogue import Operator
 
-_NO_ROOM = re.compile(r" needs \d+ MiB|the disk of .* is full|no room for|No space left")  # as in try.sh
 _CHECK_BEGINS, _DAMAGE = "the copy accepts connections", "damage: "  # steps of backup.sh
 _PREPARE = 'mkdir -p "$0/repository" && if [ "$(id -u)" = 0 ]; then chown postgres:postgres "$0/repository"; fi'
 _SIZES = 'find "$0/repository" -type f -exec stat -c %s {} + | awk \'{ sum += $1 } END { printf "%.0f", sum }\''
@@ -108,12 +106,7 @@ def restore(
         }
         archive = cast("Archive", cluster.project.spec.sidecars[Archive.name])
         scripts = _SandboxService(cluster, archive, service, read_only=True, sandbox=server, variables=variables)
-        try:
-            return _recover(scripts, offsite, lineage, progress)
-        except HaopError as error:
-            if _NO_ROOM.search(error.message):
-                raise NoRoom("the disk was too small for the copy") from error
-            raise
+        return _recover(scripts, offsite, lineage, progress)
 
 
 def _recover(scripts: _SandboxService, offsite: SandboxStore, lineage: Lineage, progress: Progress) -> Copy:

@@ -4,6 +4,7 @@ A *holder* keeps each sandbox alive. It ends when haop does, also by SIGKILL, an
 the sandbox's programs and files end with it.
 """
 
+import re
 import threading
 import time
 from collections import deque
@@ -23,6 +24,7 @@ from haop.system import programs
 
 _VOLUME, _MEMORY = "/work", "/dev/shm/haop"  # noqa: S108 - the container's own memory
 _PIECE = 24_000  # characters; Linux limits a variable to 128 KiB
+_NO_ROOM = re.compile(r" needs \d+ MiB|the disk of .* is full|no room for|No space left")  # as in try.sh
 _HOLDER = """own=$1 shared=$2 reserve=$3
 rm -rf "$own" && mkdir -p "$own" "$shared" && chmod 700 "$own" && : >"$own/alive" || exit
 exec 3<&0
@@ -75,12 +77,18 @@ class Sandbox:
     name: str
     own: str  # a folder for secrets
     shared: str  # a folder on the watched disk
+    is_watched: bool
     is_full: threading.Event  # that disk was down to its reserve
     execute: Callable[[Sequence[str], Mapping[str, str], Report], str]
 
     def run(self, *argv: str, variables: Mapping[str, str] | None = None, report: Report = lambda _: None) -> str:
         """Run a program, and return its output. Raises `CommandFailed`, `Halted` or `NoRoom`."""
-        return self.execute(argv, variables or {}, report)
+        try:
+            return self.execute(argv, variables or {}, report)
+        except CommandFailed as error:
+            if self.is_watched and _NO_ROOM.search(error.output):
+                raise NoRoom("the disk was too small for the copy") from error
+            raise
 
     def write(self, files: Mapping[str, str]) -> None:
         """Write files. Their contents travel as variables, which neither `ps` nor `docker inspect` shows."""
@@ -190,7 +198,9 @@ class Scratch:
             output = stack.enter_context(sandbox.running(docker, definition))
         except sandbox.Busy:
             raise Halted("another drill is running") from None
-        made = Sandbox(name=name, own=_MEMORY, shared=_VOLUME, is_full=is_full, execute=execute)
+        made = Sandbox(
+            name=name, own=_MEMORY, shared=_VOLUME, is_watched=bool(needs.reserve), is_full=is_full, execute=execute
+        )
         return made, output, partial(sandbox.remove, docker, name)
 
     def _folder(
@@ -214,7 +224,9 @@ class Scratch:
 
         holder = ("sh", "-c", _HOLDER + _LOCAL_CLEANUP, "sh", str(own), shared, str(needs.reserve // 1024))
         return (
-            Sandbox(name=name, own=str(own), shared=shared, is_full=is_full, execute=execute),
+            Sandbox(
+                name=name, own=str(own), shared=shared, is_watched=bool(needs.reserve), is_full=is_full, execute=execute
+            ),
             start(holder, lambda _: None),
             stop,
         )
