@@ -15,7 +15,6 @@ from haop.cli.commands import store_options
 from haop.cli.commands.files_option import FilesSetup
 from haop.cli.dialogue import Terminal
 from haop.cli.opening import Reads, open_cluster
-from haop.clients.postgres.connection import STALL_SECONDS, connected
 from haop.core.cluster import Cluster
 from haop.core.operations import up
 from haop.core.project import CONFIG, load
@@ -79,22 +78,12 @@ class OffsiteSetup:
             message = "--offsite: the store has backups, and only the running database shows whether they are its own"
             raise Refused(message, hint="see why it does not answer: haop status; then repeat this command")
 
-        def database_bytes() -> int | None:
-            with suppress(HaopError):  # the plan then says "a whole backup"
-                for node in cluster.engine.observe().reachable:
-                    with connected(node.endpoint, cluster.accounts.admin, answer_seconds=STALL_SECONDS) as connection:
-                        return int(connection.execute(_SIZE).fetchall()[0][0])
-            return None
-
-        project = cluster.project
-        if task := Task.of(cluster) if self.text is not None else None:
-            with suppress(HaopError):  # over hosts etcd has the status, and may be down
-                self.files.bytes = task.status.read().bytes
-        self.test(
-            Owner(project=project, identifier=identifier, bytes=database_bytes, is_over_hosts=bool(project.spec.hosts))
-        )
+        self.test(Owner(project=cluster.project, identifier=identifier, is_over_hosts=bool(cluster.project.spec.hosts)))
         if self.tested:
-            self.tested = replace(self.tested, space=commands.estimate_space(cluster))
+            space = commands.estimate_space(cluster)
+            self.tested = replace(self.tested, space=space, database_bytes=space.database_bytes if space else None)
+            with suppress(HaopError):  # over hosts etcd has the status, and may be down
+                self.files.bytes = task.status.read().bytes if (task := Task.of(cluster)) else 0
 
     def test_for_container(self, container: OldContainer, owner: Owner) -> None:
         """Test the store for a database that still runs in the user's own container."""
