@@ -219,6 +219,19 @@ TABLES = {
         },
         unshown=("with files", "with one file"),
     ),
+    "rows": Table(
+        "",
+        {"100000": "100,000 rows", "1000000": "1,000,000"},
+        {
+            "table": ("`haop restore table` of the customers", "{:.1f} s"),
+            "target": ("`haop restore rows` with a target", "{:.1f} s"),
+            "no target": ("`haop restore rows` without one", "{:.1f} s"),
+            "target ratio": ("ratio with a target; the goal is at most 1.5", "{:.2f}"),
+            "no target ratio": ("ratio without one; the goal is at most 3", "{:.2f}"),
+            "disk": ("WAL and data that `haop restore rows` adds on the primary", "{:.1f} MiB"),
+            "memory": ("peak memory of `haop restore rows`", "{:.0f} MiB"),
+        },
+    ),
     "inventory": Table(
         "",
         {"measured": "measured"},

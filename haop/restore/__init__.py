@@ -3,7 +3,7 @@
 Begin with `request.py`. Each restore is such a request, goes through `preflight.py`, and ends with an
 outcome of `outcome.py`.
 
-- A part of the data: `rows/` undoes commits, `tables/` brings tables back, and `file.py` a file.
+- A part of the data: `rows/` undoes commits and brings rows back, `tables/` tables, and `file.py` a file.
 - All data: `cluster.py` replaces them, `nodes.py` restores nodes that have none, `copy.py` makes a new project, and
   `machine/` brings back the application of a lost machine. Each recovers and activates its data with `install.py`.
   The last three read the backups with `origin.py`, and choose among them with `lineage.py`.

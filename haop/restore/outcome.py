@@ -15,6 +15,7 @@ class Kind(StrEnum):
     """What a restore brings back, and where to."""
 
     UNDO = "undo"
+    ROWS = "rows"
     TABLE = "table"
     FILE = "file"
     CLUSTER = "cluster"

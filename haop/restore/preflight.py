@@ -29,6 +29,7 @@ _OF_APPLICATION = frozenset({Check.SNAPSHOT, Check.DEPLOYMENT})
 # file gets a free name. restic's worker watches the room while it writes.
 REQUIRED: Mapping[Kind, frozenset[Check]] = {
     Kind.UNDO: _OF_ROWS,
+    Kind.ROWS: _OF_ROWS,
     Kind.TABLE: _OF_ROWS,
     Kind.FILE: frozenset({Check.SNAPSHOT}),
     Kind.CLUSTER: _OF_DATA | _OF_APPLICATION | {Check.PUBLICATIONS},

@@ -41,6 +41,29 @@ class UndoRequest(_Request):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Consent:
+    """What may return beside the matching rows and the run of deletes that has removed them."""
+
+    other_deletes: bool = False
+    parents: bool = False
+    nearby_deletes: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RowsRequest(_Request):
+    """Bring back the rows that match a condition. The names are as the operator has written them."""
+
+    table: str
+    condition: str | None  # None: all rows, which needs `columns`
+    columns: Sequence[str] = ()  # none: whole rows
+    database: str | None = None  # None: the application's
+    target: Target | None = None  # None: haop finds the moment
+    consent: Consent = Consent()
+    applies: bool = True  # else the restore ends with the SQL file
+    skips_conflicts: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TableRequest(_Request):
     """Bring tables or schemas back. Their names are as the operator has written them."""
 
@@ -113,4 +136,6 @@ class ProductionRequest(_Request):
 
 
 # What `haop undo` and `haop restore` ask for.
-Request: TypeAlias = UndoRequest | TableRequest | FileRequest | ClusterRequest | MachineRequest | ProductionRequest
+Request: TypeAlias = (
+    UndoRequest | RowsRequest | TableRequest | FileRequest | ClusterRequest | MachineRequest | ProductionRequest
+)

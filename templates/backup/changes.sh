@@ -14,11 +14,14 @@ running_records() {
     echo - -
 }
 
-# The arguments and the output are described in changes.awk.
-changes() {  # LSN, runs as for scan but with commas, a line of changes.awk's input for each further argument
-    begin=$1
-    begin_reading "$(echo "$2" | tr , '\n')"
-    shift 2
+# The input and the output are described in changes.awk and versions.awk.
+changes() { reduce_wal "$changes_program" "$@"; }
+versions() { reduce_wal "$versions_program$changes_program" "$@"; }
+
+reduce_wal() {  # a program for awk, LSN, runs as for scan but with commas, a line of its input for each further argument
+    reducer=$1 begin=$2
+    begin_reading "$(echo "$3" | tr , '\n')"
+    shift 3
     renice -n 10 -p "$$" >/dev/null 2>&1 || true
     if [ -z "$image" ]; then  # the input closes when the caller has read enough; in a container it sends a signal
         exec 6<&0
@@ -35,7 +38,7 @@ changes() {  # LSN, runs as for scan but with commas, a line of changes.awk's in
             fault="$(segment_name "$of" "$((number * size))") missing"
         fi
         echo "end ${end:-$begin} $work $fault"
-    } | { enlarge_pipe; awk -v mark="$work" "$changes_program"; }
+    } | { enlarge_pipe; awk -v mark="$work" "$reducer"; }
 }
 
 changing_records() {

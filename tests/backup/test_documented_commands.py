@@ -24,7 +24,7 @@ from tests.backup.support import (
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ("backups.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
-COMMIT = "0/7A3F120"
+COMMIT, ROW_COMMIT = "0/7A3F120", "0/7C01A90"
 ROWS_COMMIT, CONFLICTS = "0/7B90D48", "TABLE restored_20260131_141500.customers_conflicts"
 # These need a bucket, a move or an upgrade. Each has the test that is named here.
 ELSEWHERE = {
@@ -170,6 +170,24 @@ def delete_a_row(operator):
     assert orders(operator.cluster) == [1, 2]
 
 
+def lose_a_customer(operator):
+    operator.sql(
+        "CREATE TABLE customers (id int PRIMARY KEY, name text, address text); ALTER TABLE orders ADD price int"
+    )
+    operator.sql("INSERT INTO customers VALUES (7, 'Ana Ruiz', 'right'); UPDATE orders SET price = 5")
+    operator.type("backup")  # the WAL before it has a gap
+    operator.sql("UPDATE customers SET address = 'wrong'")
+    listed = operator.follow("backup changes --table customers", code=3)
+    operator.values[ROW_COMMIT] = re.search(r"(\S+) +\S+ +shop +updated 1 row of public.customers", listed)[1]
+    operator.follow('restore rows customers --where "id', answer="y")
+    operator.sql("DELETE FROM customers")
+    operator.follow("restore rows customers", answer="y")
+    assert query(operator.cluster, "TABLE public.customers") == [(7, "Ana Ruiz", "right")]
+    operator.sql("ALTER TABLE orders DROP price")
+    operator.follow("restore rows orders", answer="y")
+    assert query(operator.cluster, "SELECT DISTINCT price FROM public.orders") == [(5,)]
+
+
 def restore_to_time(operator):
     operator.order(3)
     operator.note_the_time()
@@ -241,6 +259,7 @@ def test_documented_backup_commands_work(folder):
             lose_some_wal(operator)
             drop_a_table(operator)
             delete_a_row(operator)
+            lose_a_customer(operator)
             restore_to_time(operator)
             use_restore_points(operator)
             lose_the_cluster(operator)

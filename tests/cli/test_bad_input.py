@@ -116,6 +116,7 @@ def test_command_outside_a_project_is_refused(refused: Refusals, command: tuple[
         ("drill", "show"): ("last",),
         ("drill", "run"): ("kill",),
         ("undo",): ("0/1",),
+        ("restore", "rows"): ("orders", "--where", "id = 1"),
         ("restore", "table"): ("orders", "--latest"),
         ("restore", "file"): ("uploads",),
         ("restore", "machine"): ("--production",),

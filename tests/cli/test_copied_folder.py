@@ -23,7 +23,8 @@ REFUSED = (
     "adopt --afresh", "adopt --undo", "adopt --use-files", "adopt --discard-files", "backup prune", "backup unkeep x",
     "down --volumes", "drill failover", "drill run null", "drill suite", "follow --stop", "move elsewhere",
     "move --back", "rebuild db2", "rejoin db2", "restore --latest", "restore --latest --table orders",
-    "undo 0/1", "restore table orders --latest", "restore file a", "restore cluster --latest",
+    "undo 0/1", "restore rows a --where b",
+    "restore table orders --latest", "restore file a", "restore cluster --latest",
     "restore machine --production",
     "salvage remove x", "up", "up --from-backup", "upgrade", "upgrade --to 19", "upgrade --back", "upgrade --finish",
 )  # fmt: skip

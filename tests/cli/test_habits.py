@@ -32,6 +32,7 @@ REQUIRED = {
     "rebuild": ("db1",),
     "drill run": ("kill",),
     "undo": ("0/1",),
+    "restore rows": ("orders", "--where", "id = 1"),
     "restore table": ("orders", "--latest"),
     "restore file": ("uploads",),
     "restore machine": ("--production",),

@@ -102,7 +102,8 @@ SPELLINGS = [
 ]
 # What only one kind of restore takes.
 OWN_OPTIONS = {
-    "undo": {"--with-other-commits", "--skip-conflicts", "--table"},
+    "undo": {"--with-other-commits", "--table"},
+    "restore rows": {"--where", "--column", "--with-parents", "--with-other-deletes", "--with-nearby-deletes"},
     "restore table": {"--schema", "--username"},
     "restore file": set(),
     "restore cluster": {"--keep-sequences"},

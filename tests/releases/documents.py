@@ -257,9 +257,9 @@ def _others() -> Documents:
     remarks = [Remark(verdict, "a remark", "a hint", Check.ROOM) for verdict in Verdict]
     ended = RestoreOutcome(kind=Kind.COPY, restored=["the latest state"], remarks=remarks)
     checks = Mock(kind=Kind.CLUSTER, remarks=remarks)
-    for command in ("undo", "restore table", "restore file", "restore cluster", "restore machine"):
+    for command in ("undo", "restore rows", "restore table", "restore file", "restore cluster", "restore machine"):
         yield f"{command} --dry-run", outcome.plan(checks, ["restore the latest state"])
-    for command in ("undo", "restore table", "restore file"):
+    for command in ("undo", "restore rows", "restore table", "restore file"):
         yield command, outcome.result(ended)
     for command in ("copy", "restore cluster", "restore machine"):
         yield command, outcome.result(ended, status=cluster.started(CLUSTER, SEEN))

@@ -23,6 +23,7 @@ CHECKS = ("room", "publications", "architecture", "collations", "overwrite", "sn
 # The disks have room, and no restore here may overwrite a file: test_room.py and test_preflight.py have those refusals.
 EXPECTED = {
     "undo": (NOTHING, NOTE, NOTHING, NOTHING, NOTHING, NOTHING, NOTE),
+    "rows": (NOTHING, NOTE, NOTHING, NOTHING, NOTHING, NOTHING, NOTE),
     "table": (NOTHING, NOTE, NOTHING, NOTHING, NOTHING, NOTHING, NOTE),
     "file": (NOTHING, NOTHING, NOTHING, NOTHING, NOTHING, MISSING, NOTHING),
     "copy": (NOTHING, NOTHING, NOTE, NOTE, NOTHING, NOTHING, NOTHING),
@@ -134,6 +135,8 @@ def test_every_kind_of_restore_goes_through_every_check(stack):
     deleted, dropped, stack.found = commits["deleted"], commits["dropped"], {}
     stack.sql(SENT)
 
+    restore(stack, "restore", "rows", "orders", "--where", "id = 7", "--before", deleted)
+    assert stack.orders() == 1
     restore(stack, "undo", deleted)
     restore(stack, "restore", "table", "notes", "--before", dropped)
     stack.sql("UPDATE notes SET again = 'sent later' WHERE again = '7'")

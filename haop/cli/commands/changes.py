@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 _SINCE = 'As 2h, 7d, yesterday or "2026-01-31 12:00"; default: a day before --until.'
 _TABLE = "Only this table, with every delete and update; may be repeated."
+_WHERE = "Only the commits of the table's rows that match this SQL; needs a primary, and recovers backups."
 
 
 @Policy(also_on=("protected container",), lock=None, destroys=False, in_copied_folder="runs", traits=())
@@ -33,6 +34,7 @@ def changes(
         str | None, typer.Option("--database", "-d", metavar="NAME", help="Only this database; default: all.")
     ] = None,
     table: Annotated[list[str] | None, typer.Option("--table", metavar="SCHEMA.TABLE", help=_TABLE)] = None,
+    where: Annotated[str | None, typer.Option("--where", metavar="CONDITION", help=_WHERE)] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Find a mistake: list the commits that dropped, deleted or overwrote data.
@@ -53,6 +55,7 @@ def changes(
       haop backup changes
       haop backup changes --since yesterday --until "10 minutes ago"
       haop backup changes --table public.orders --since 2h
+      haop backup changes --table public.customers --where "id = 7"
       haop restore table public.orders --before 0/7A3F120
     """
     from haop.backup.changes.bursts import WholeBursts
@@ -61,6 +64,13 @@ def changes(
     from haop.restore.sql_file import folder_option
 
     query = _parse_query(since, until, database, table or ())
+    if where is not None:
+        from haop.cli.restore.rows import list_commits
+
+        if len(query.tables) != 1:
+            raise Refused("--where needs exactly one --table", hint='as: --table public.customers --where "id = 7"')
+        list_commits(ctx, query, where, as_json=as_json)
+        return
     cluster = open_cluster(ctx, reads=Reads.FOLDER_IF_LOST)
     with find(cluster, query, Terminal()) as listing:
         for name in listing.closed_databases:

@@ -49,8 +49,8 @@ _RESTORES = Policy(
     traits=(),
 )
 _WHICH = Hint(
-    "to find the mistake: haop backup changes; for changed rows: haop undo COMMIT; else: haop restore table NAME, "
-    "haop restore file PATH, haop restore cluster, or haop restore machine FILE",
+    "to find the mistake: haop backup changes; for changed rows: haop undo COMMIT; else: haop restore rows TABLE, "
+    "haop restore table NAME, haop restore file PATH, haop restore cluster, or haop restore machine FILE",
     "restore",
 )
 _OF_EVERY_RESTORE = {"dry_run", "yes", "as_json"}
@@ -76,6 +76,10 @@ def carry_out(ctx: typer.Context, request: "Request", *, yes: bool, as_json: boo
     match request:
         case requests.UndoRequest():
             partial.undo(ctx, request, yes=yes, as_json=as_json)
+        case requests.RowsRequest():
+            from haop.cli.restore.rows import rows
+
+            rows(ctx, request, yes=yes, as_json=as_json)
         case requests.TableRequest():
             partial.table(ctx, request, yes=yes, as_json=as_json)
         case requests.FileRequest():
@@ -137,8 +141,7 @@ def undo(
     from haop.restore.request import UndoRequest
 
     if skip_conflicts and sql_only:
-        hint = "leave it out, and run the file with: -v skip_conflicts=on"
-        raise Refused("--skip-conflicts has no effect with --sql-only", hint=hint)
+        raise _skipping_in_file()
     if only_deletes and with_other_commits:
         raise Refused("--only-deletes leaves the other commits as they are", hint="leave out one of the two options")
     request = UndoRequest(
@@ -210,6 +213,72 @@ def restore(
         raise Refused("restore what?", hint=_WHICH)
     else:
         carry_out(ctx, restore_former.request(ctx.params), yes=yes, as_json=False)
+
+
+@app.command(cls=RestoreCommand)
+@_RESTORES
+def rows(
+    ctx: typer.Context,
+    table: Annotated[str, typer.Argument(metavar="TABLE", help="As customers or app.customers.")],
+    where: Annotated[
+        str | None, typer.Option("--where", metavar="CONDITION", help="SQL, for the rows as they were.")
+    ] = None,
+    columns: Annotated[
+        list[str] | None, typer.Option("--column", metavar="NAME", help="Only this one, also if dropped; repeatable.")
+    ] = None,
+    before: BeforeOption = None,
+    to_time: TimeOption = None,
+    to_name: NameOption = None,
+    to_lsn: LsnOption = None,
+    database: DatabaseOption = None,
+    with_other_deletes: Annotated[
+        bool, typer.Option("--with-other-deletes", help="Also dependents deleted at another time.")
+    ] = False,
+    with_parents: Annotated[bool, typer.Option("--with-parents", help="Also the parents that are missing.")] = False,
+    with_nearby_deletes: Annotated[
+        bool, typer.Option("--with-nearby-deletes", help="Also those seconds' deletes without foreign keys.")
+    ] = False,
+    skip_conflicts: Annotated[
+        bool, typer.Option("--skip-conflicts", help="Leave out what conflicts with later work.")
+    ] = False,
+    sql_only: SqlOnlyOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Bring deleted or overwritten rows back, with their dependent rows.
+
+    The default target is the state before their last change. Exit codes: 0 done, 1 failed, 2 refused, 3 incomplete,
+    4 no primary.
+
+    \b
+    Examples:
+      haop restore rows customers --where "name = 'Ana Ruiz'"
+      haop restore rows orders --column price
+    """
+    from haop.restore.request import Consent, RowsRequest
+
+    if where is None and not columns:
+        raise Refused("restore which rows?", hint='give a condition, as: --where "id = 7"')
+    if skip_conflicts and sql_only:
+        raise _skipping_in_file()
+    request = RowsRequest(
+        table=table,
+        condition=where,
+        columns=columns or [],
+        database=database,
+        target=parse_target(to_time, to_name, to_lsn, before, latest=False) if has_target(ctx.params) else None,
+        consent=Consent(other_deletes=with_other_deletes, parents=with_parents, nearby_deletes=with_nearby_deletes),
+        applies=not sql_only,
+        skips_conflicts=skip_conflicts,
+        dry_run=dry_run,
+    )
+    carry_out(ctx, request, yes=yes, as_json=as_json)
+
+
+def _skipping_in_file() -> Refused:
+    hint = "leave it out, and run the file with: -v skip_conflicts=on"
+    return Refused("--skip-conflicts has no effect with --sql-only", hint=hint)
 
 
 @app.command(cls=RestoreCommand)

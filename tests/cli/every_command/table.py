@@ -57,6 +57,7 @@ LOOKING = (
     Row("restore file uploads --dry-run", ("no snapshot",), code=2),
     Row("restore machine --production --dry-run", ("is production already",)),
     Row("undo 0/1 --dry-run", code=2),
+    Row("restore rows nothing --where id=1 --dry-run", code=2),
     # The script that examines a node takes a lock beside its data.
     Row("upgrade --check", runtimes=("local",), may_write="*/local/*/upgrade.lock"),
     Row("promote --dry-run", ("follows no other machine",), code=2),

@@ -1,0 +1,114 @@
+"""`haop restore rows`, with the consents to further rows, and `haop backup changes --where`."""
+
+import shlex
+from dataclasses import replace
+from itertools import chain
+
+import typer
+
+from haop.backup.changes import listing
+from haop.backup.changes.model import Query
+from haop.backup.identifiers import format_table_name
+from haop.cli.dialogue import Terminal
+from haop.cli.opening import open_cluster
+from haop.cli.output import Result, changes, show, verbatim
+from haop.cli.output import outcome as screen
+from haop.cli.restore.rows_apply import conclude, warn_of
+from haop.errors import Degraded
+from haop.model.text import one_line
+from haop.restore.outcome import Kind, Verdict
+from haop.restore.preflight import Preflight
+from haop.restore.request import RowsRequest
+from haop.restore.rows.chosen import history, restore, samples
+from haop.restore.rows.chosen.restore import Plan, Planner
+from haop.restore.sql_file import folder_option
+
+
+def rows(ctx: typer.Context, request: RowsRequest, *, yes: bool, as_json: bool) -> None:
+    """Bring back the rows that match a condition, with what belongs to them."""
+    cluster, terminal = open_cluster(ctx), Terminal(yes)
+    checks = Preflight(Kind.ROWS, terminal)
+    if request.applies and not request.dry_run:
+        terminal.confirm(one_line(f"Bring back rows of {request.table}?"), only_possible=True)
+    with restore.planning(cluster, request, terminal) as planner:
+        plan = _consented(planner, request, terminal)
+        live = planner.check(plan, checks)
+    remarks, rows = [*(each.remark for each in plan.offers), *plan.remarks], one_line(planner.question.rows)
+    details = [f"add the column {one_line(name)} again" for name in plan.dropped]
+    details += samples.lines(plan.selection.entries.values())
+    if request.dry_run or not plan.selection.entries:
+        for remark in remarks:
+            checks.warned_of(remark)
+        is_same = all(each.verdict is Verdict.NOTE for each in remarks)
+        nothing = f"{rows}: already as in {plan.moment}" if is_same else f"no row of {rows} can return"
+        if request.dry_run:
+            first = f"bring back {rows}, as in {plan.moment}" if plan.selection.entries else nothing
+            show(screen.plan(checks, [first, *details]), as_json)
+        else:
+            checks.note(f"nothing was changed: {nothing}")
+            show(screen.result(checks.outcome([])), as_json)
+        return
+    checks.note(f"the rows are those of {plan.moment}")
+    prepared = restore.execute(cluster, plan, live, terminal)
+    warn_of(remarks, checks, terminal)
+    conclude(
+        cluster,
+        live.work,
+        prepared,
+        checks,
+        terminal,
+        details=[f"The rows return as in {plan.moment}:", *(f"  {each}" for each in details)],
+        applies=request.applies,
+        skips_conflicts=request.skips_conflicts,
+        as_json=as_json,
+    )
+
+
+def list_commits(ctx: typer.Context, query: Query, condition: str, *, as_json: bool) -> None:
+    """List the commits that have changed or deleted the rows of the query's table which match a condition."""
+    cluster, terminal, table = open_cluster(ctx), Terminal(), format_table_name(query.tables[0])
+    default, haop = cluster.project.spec.database, ["haop", *folder_option(cluster.project)]
+    query = replace(query, database=(database := query.database or default))
+    found = history.find(cluster, database, table, condition, query.since, progress=terminal)
+    if not found.is_whole:
+        terminal.warn(
+            "haop cannot follow the rows through a rewritten table or missing WAL, so the list may lack some commits",
+            "for all commits of the table, leave out --where",
+        )
+    restore_rows = [
+        *haop,
+        "restore",
+        "rows",
+        table,
+        "--where",
+        condition,
+        *["--database", database] * (database != default),
+    ]
+    ways = [
+        "to bring the rows back as they were before the last commit, with their dependent rows:",
+        verbatim(f"  {one_line(shlex.join(restore_rows))}"),
+        "for an earlier commit, add: --before COMMIT",
+    ]
+    with listing.find(cluster, query, terminal) as listed:
+        own = (each for each in listed.changes if each.commit.lsn.position in found.commits and not each.undone)
+        text, document, exit_code = changes.listed(query, replace(listed, changes=own), default, shlex.join(haop))
+        exit_code = exit_code if found.is_whole else Degraded.exit_code
+        show(Result(chain(text, ways if found.commits else ()), document, exit_code), as_json)
+
+
+def _consented(planner: Planner, request: RowsRequest, terminal: Terminal) -> Plan:
+    """Return the plan, after a person has answered each of its offers. --yes consents to none."""
+    consent, declined = request.consent, set[str]()
+    plan = planner.plan(consent)
+    while terminal.can_answer and not (terminal.assumes_yes or request.dry_run):
+        open_offers = (
+            each for each in plan.offers if each.consent not in declined and not getattr(consent, each.consent)
+        )
+        if not (offer := next(open_offers, None)):
+            break
+        if terminal.allows(f"Note: {one_line(offer.remark.message)}.\nBring them back, too?"):
+            consent = replace(consent, **{offer.consent: True})
+            plan = planner.plan(consent)
+        else:
+            declined.add(offer.consent)
+    return plan

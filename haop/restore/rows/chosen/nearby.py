@@ -1,0 +1,91 @@
+"""Finds the deletes around a mistake that no foreign key connects with its rows."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from datetime import timedelta
+from itertools import takewhile
+
+from haop.restore.rows.chosen import runs
+from haop.restore.rows.chosen.journal import END, Kind, Total, Write
+from haop.restore.rows.chosen.state import State
+
+_REACH = timedelta(minutes=1)
+_ROUTINE_SECONDS = 3  # with deletes in so many different seconds afterwards, a table is a queue or a cache
+
+
+@dataclass(frozen=True, slots=True)
+class Nearby:
+    """Commits that may be a part of the mistake."""
+
+    commits: Collection[int]
+    first: int  # of those, or of the changes of the matching rows that run up to them
+    deleted: Counter[str]  # their rows by table, without those of the mistake itself
+    inserted: Counter[str]
+    routine: Collection[str]  # the tables that are left out, because their deletes go on
+
+
+def find(state: State, own: Collection[Write]) -> Nearby:
+    """Return the commits of the mistake, and those that run up to it or on from it, that delete in unrelated tables.
+
+    Where foreign keys lead to the table, another commit counts only for tables that have none.
+    """
+    deletes = [each for each in own if each.kind is Kind.DELETED]
+    if not own:
+        return Nearby((), END, Counter(), Counter(), ())
+    tables, lsns = state.tables, {each.lsn for each in own}
+    first, last = min(own).time, max(own).time
+    totals = [each for each in state.journal.totals(first - _REACH, last + _REACH) if each.file in tables]
+    has_keys = bool(state.files(lambda table: table.is_dependent))
+    losses = [each for each in totals if each.kind is Kind.DELETED]
+    # Nobody has looked at the dependents of a row that was only changed.
+    unrelated = [
+        each for each in losses if not tables[each.file].is_related or (tables[each.file].is_dependent and not deletes)
+    ]
+    commits, routine = {each.lsn for each in unrelated if each.lsn in lsns}, set[int]()
+    if deletes:
+        seconds = {(each.file, int(each.time.timestamp())) for each in losses if each.time > last + runs.PAUSE}
+        busy = {file for file, count in Counter(file for file, _ in seconds).items() if count >= _ROUTINE_SECONDS}
+        loose = [each for each in unrelated if not (has_keys and tables[each.file].has_parents)]
+        deleting = {each.lsn for each in deletes}
+        anchors = {each for each in losses if each.lsn in deleting}
+        commits |= {
+            each.lsn for each in runs.chained((each for each in loose if each.file not in busy), anchors)
+        } - lsns
+        near = (each for each in loose if first - runs.PAUSE <= each.time <= last + runs.PAUSE)
+        routine = {each.file for each in near if each.lsn not in commits}
+    counts = {kind: Counter[str]() for kind in Kind}
+    for each in (each for each in totals if each.lsn in commits):
+        counts[each.kind][tables[each.file].root_name] += each.rows
+    known = Counter(tables[each.old.file].root_name for each in deletes if each.lsn in commits)
+    start = _first_commit(state, deletes or own, commits) if commits else END
+    names = {tables[each].root_name for each in routine}
+    return Nearby(commits, start, counts[Kind.DELETED] - known, counts[Kind.INSERTED], names)
+
+
+def _first_commit(state: State, own: Collection[Write], commits: Collection[int]) -> int:
+    """Return where the mistake begins with these commits. An application may lock an account before it purges it."""
+    journal, time = state.journal, min(own).time
+    totals = {each for each in journal.totals(time - _REACH, time) if each.lsn in commits}
+    events: list[Write | Total] = [
+        write
+        for row in state.matches
+        for write in takewhile(
+            lambda each: each.kind is Kind.UPDATED and each.time > time - _REACH, journal.past(row, state.position)
+        )
+    ]
+    anchors: set[Write | Total] = {*totals, *own}
+    run: Iterator[Write | Total] = runs.chained(events, anchors)
+    return min(each.lsn for each in run)
+
+
+def addresses(state: State, nearby: Nearby, position: int) -> Iterator[str]:
+    """Yield the rows that those commits have deleted or changed, as they were stored at a position before them."""
+    journal, commits = state.journal, nearby.commits
+    for write in journal.writes(
+        [Kind.DELETED, Kind.UPDATED], state.tables, max(min(commits), position + 1), max(commits)
+    ):
+        if write.lsn in commits:
+            *_, first = write, *takewhile(lambda each: each.lsn > position, journal.past_of(write))
+            if first.kind is not Kind.INSERTED:
+                yield state.address(first.old)

@@ -1,0 +1,77 @@
+"""Reads the live rows that have the keys of earlier rows. Values are as COPY prints them.
+
+Planning a query runs the functions of the table's indexes. So it runs in a SECURITY DEFINER function of a role that has
+only the rights of the table's owner, in a read-only transaction that is rolled back.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from haop.clients.postgres.connection import BoundedConnection, query
+from haop.restore.rows.changes import all_of
+from haop.restore.rows.chosen.journal import Version
+from haop.restore.rows.tables import Column, Table
+from haop.restore.tables.move_back_file import identifier, literal
+
+NULL = b"\\N"
+_BATCH = 10_000
+_ESCAPES = {b"b": b"\b", b"f": b"\f", b"n": b"\n", b"r": b"\r", b"t": b"\t", b"v": b"\v"}
+_CONSTANT = re.compile(r"'((?:[^']|'')*)'(?:::[\w\s.\"()\[\],]+)?|(-?[\d.]+)|(true|false)")
+
+
+def text(value: bytes) -> str | None:
+    r"""Return a value without the escapes of COPY.
+
+    >>> text(rb"a\tb\\N"), text(NULL)
+    ('a\tb\\N', None)
+    """
+    if value == NULL:
+        return None
+    return re.sub(rb"\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), value).decode(errors="replace")
+
+
+def rows(
+    link: BoundedConnection, table: Table, columns: Sequence[Column], keys: Sequence[Sequence[bytes]]
+) -> Iterator[tuple[int, Version, list[bytes]]]:
+    """Yield these columns of the live rows with these keys, each with the index of its key, and its place."""
+    printed = (f"CASE WHEN num_nulls(l.{each.name}) = 0 THEN format('%s', l.{each.name}) END" for each in columns)
+    parts = [table.column(term.left) for term in table.key]
+    matches = all_of(
+        term.test(f"l.{each.name}", f"k.k{each.number}::{each.stored_as or each.type}")
+        for term, each in zip(table.key, parts, strict=True)
+    )
+    selected = ", ".join(["k.n", "pg_relation_filenode(l.tableoid)", "l.ctid", *printed])
+    select = f"SELECT {selected} FROM ONLY {table.sql_name} AS l JOIN (VALUES "
+    join = f") AS k (n, {', '.join(f'k{each.number}' for each in parts)}) ON {matches}"
+    results = ", ".join(f"c{place} text" for place in range(len(columns)))
+    for first in range(0, len(keys), _BATCH):
+        values = (
+            f"({n}, {', '.join(map(_literal, key))})" for n, key in enumerate(keys[first : first + _BATCH], first)
+        )
+        role = f"haop_rows_{link.info.backend_pid}"
+        with link.transaction(force_rollback=True):
+            link.execute(
+                "SET LOCAL check_function_bodies = off; SET LOCAL jit = off; SET LOCAL lc_monetary = 'C';"
+                f" CREATE ROLE {role} BYPASSRLS IN ROLE {identifier(table.owner)};"
+                f" CREATE FUNCTION pg_temp.live() RETURNS TABLE (n integer, file oid, place tid, {results})"
+                f" LANGUAGE sql SECURITY DEFINER AS {literal(select + ', '.join(values) + join)};"
+                f" ALTER FUNCTION pg_temp.live OWNER TO {role}; SET LOCAL transaction_read_only = on".encode()
+            )
+            with link.cursor() as cursor, cursor.copy("COPY (SELECT * FROM pg_temp.live()) TO STDOUT") as copy:
+                lines = [bytes(line)[:-1].split(b"\t") for line in copy]
+        yield from ((int(n), Version.parse(int(file), ctid), found) for n, file, ctid, *found in lines)
+
+
+def unwritten(link: BoundedConnection, table: Table, column: Column) -> set[str | None]:
+    """Return the values that a column has in rows whose writer gave it none."""
+    ((missing, default),) = link.execute(query("restore/rows/chosen/defaults"), [table.oid, column.number])
+    found = {None, missing}
+    if constant := _CONSTANT.fullmatch(default or ""):
+        quoted, number, truth = constant.groups()
+        found.add(number or (truth[0] if truth else quoted.replace("''", "'")))
+    return found
+
+
+def _literal(value: bytes) -> str:
+    plain = text(value)
+    return "NULL" if plain is None else literal(plain)

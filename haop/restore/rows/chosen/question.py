@@ -1,0 +1,79 @@
+"""The table and the condition that the operator has named, checked against the live database."""
+
+import shlex
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from haop.backup.identifiers import format_table_name, parse_schema_name, parse_table_name, require_name
+from haop.clients.postgres.connection import BoundedConnection, query
+from haop.errors import Refused
+from haop.model.hint import Hint
+from haop.restore.rows.tables import Table, describe
+
+_MOST_BYTES = 30_000  # Linux allows 128 KiB for an argument, and JSON may escape each character
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Question:
+    """Which rows are asked for."""
+
+    name: tuple[str, str]
+    condition: str
+    columns: Mapping[str, str]  # the plain names, by their SQL; none: all
+    database: str
+    database_oid: int
+    oid: int
+    has_lost_a_column: bool
+    members: Sequence[Table]  # the live tables that have its rows
+    own_files: Collection[int]  # of those
+    files: Collection[int]  # of all live tables
+    connected: Collection[int]  # by foreign keys
+
+    @property
+    def table(self) -> str:
+        return format_table_name(self.name)
+
+    @property
+    def rows(self) -> str:
+        """The rows, in a sentence."""
+        return f"{self.table} where {' '.join(self.condition.split())}"
+
+
+def ask(link: BoundedConnection, database: str, table: str, condition: str, columns: Sequence[str] = ()) -> Question:
+    """Look the table up. The condition is not sent to this server.
+
+    Raises:
+        Refused: a name or the condition cannot be read, or the database has no such table.
+    """
+    name, names = parse_table_name(table), [*dict.fromkeys(map(_column_name, columns))]
+    if not condition.strip() or len(condition.encode(errors="replace")) > _MOST_BYTES:
+        raise Refused("--where is empty, or too long", hint='give a condition in SQL, as: --where "id = 7"')
+    require_name(condition)
+    shown = format_table_name(name)
+    if not (found := link.execute(query("restore/rows/chosen/table"), name).fetchone()):
+        command = shlex.join(["haop", "restore", "table", shown])
+        hint = Hint(f"check the spelling, the case and the schema; if it was dropped: {command}", "restore")
+        raise Refused(f"the database {database} has no table {shown}", hint=hint)
+    oid, kind, database_oid, has_lost_a_column, files, connected = found
+    if kind not in {"r", "p"} or not (members := describe(link, [oid]).tables):
+        raise Refused(f"{shown} is no table whose rows are in the backups", hint="name a table that is not unlogged")
+    return Question(
+        name=name,
+        condition=condition,
+        columns=dict(link.execute("SELECT quote_ident(name), name FROM unnest(%s::text[]) AS name", [names])),
+        database=database,
+        database_oid=database_oid,
+        oid=oid,
+        has_lost_a_column=has_lost_a_column,
+        members=members,
+        own_files=[files[str(each.oid)] for each in members],
+        files={*files.values()},
+        connected=connected,
+    )
+
+
+def _column_name(text: str) -> str:
+    try:
+        return parse_schema_name(text)
+    except Refused as error:
+        raise Refused(f"{text!r} is no name of a column", hint='as in SQL: price, "Price"') from error

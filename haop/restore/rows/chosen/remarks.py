@@ -1,0 +1,215 @@
+"""Says what does not return, and which command would bring it back."""
+
+import shlex
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import takewhile
+
+from haop.backup.repository import local_time
+from haop.errors import Refused
+from haop.restore.outcome import Remark, Verdict
+from haop.restore.request import Consent, RowsRequest
+from haop.restore.rows.chosen import runs, samples
+from haop.restore.rows.chosen.journal import END, Kind, Write
+from haop.restore.rows.chosen.nearby import Nearby
+from haop.restore.rows.chosen.pairs import Pairs, additions
+from haop.restore.rows.chosen.search import LOOK_BACK, Mistake
+from haop.restore.rows.chosen.selection import Doubt, Selection
+from haop.restore.rows.chosen.state import State
+from haop.restore.rows.work import Work
+
+_OPTIONS = {
+    "other_deletes": "--with-other-deletes",
+    "parents": "--with-parents",
+    "nearby_deletes": "--with-nearby-deletes",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """Rows that stay away, unless the operator consents."""
+
+    remark: Remark
+    consent: str  # the field of `Consent`
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """What the commands in the hints need."""
+
+    state: State
+    work: Work
+    request: RowsRequest
+    consent: Consent
+
+    def command(self, target: Sequence[str] = (), **more: bool) -> str:
+        """Return this command, with another target and further consents."""
+        request, consent = self.request, replace(self.consent, **more)
+        words = ["restore", "rows", self.state.question.table]
+        words += ["--where", request.condition] if request.condition else []
+        words += [word for name in request.columns for word in ("--column", name)]
+        options = (option for name, option in _OPTIONS.items() if getattr(consent, name))
+        return self.work.command(*words, *target, *options)
+
+    @property
+    def history(self) -> str:
+        """The command that lists the commits of the rows."""
+        question = self.state.question
+        words = ["haop", "backup", "changes", "--table", question.table, "--where", question.condition]
+        return shlex.join(words if self.work.is_default_database else [*words, "--database", question.database])
+
+
+def offers(context: Context, selection: Selection, mistake: Mistake | None, nearby: Nearby) -> Iterator[Offer]:
+    """Yield the rows that need their own consent. `nearby` has the commits that are not undone.
+
+    The commands have a target: by the time that they run, the rows that have returned may have changed again.
+    """
+
+    def offer(verdict: Verdict, message: str, consent: str, first: int = END) -> Offer:
+        state = context.state
+        target = ["--before", str(state.journal.commit(first))] if first <= state.position else context.work.target
+        command = context.command(target, **{consent: True})
+        return Offer(Remark(verdict, message, f"to bring them back, too: {command}"), consent)
+
+    if selection.parents:
+        rows = samples.keys(each.pair for each in selection.parents.values())
+        yield offer(Verdict.MISSING, f"the rows refer to parents that were deleted, and stay away: {rows}", "parents")
+    if selection.others:
+        rows = samples.keys(each.pair for each in selection.others.values())
+        message = f"dependent rows or references that went at another time, or at an unknown one, stay away: {rows}"
+        yield offer(Verdict.MISSING, message, "other_deletes")
+    if mistake and (earlier := [each for each in mistake.deleted if each.lsn <= context.state.position]):
+        rows = _counts(Counter(mistake.deleted[each] for each in earlier))
+        period = " to ".join(dict.fromkeys(local_time(end(earlier).time) for end in (min, max)))
+        message = f"matching or dependent rows that were deleted at another time ({period}) stay away: {rows}"
+        yield offer(Verdict.UNKNOWN, message, "other_deletes", min(earlier).lsn)
+    if nearby.commits:
+        commits = "..".join(dict.fromkeys(str(context.state.journal.commit(end(nearby.commits))) for end in (min, max)))
+        message = (
+            f"in the same seconds ({commits}), rows were deleted that no foreign key connects with these, and they stay"
+            f" away: {_counts(nearby.deleted)}"
+        )
+        yield offer(Verdict.UNKNOWN, message, "nearby_deletes", nearby.first)
+
+
+def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Collection[str]) -> Iterator[Remark]:
+    """Yield the remarks on the rows and columns that do not return as they were."""
+    state, work = context.state, context.work
+    for file, count in selection.unusable.items():
+        table = state.tables[file]
+        message = f"{table.sql_name} {pairs.unusable[file]}, so its rows do not return: {count:,}"
+        yield Remark(Verdict.MISSING, message, "to get them beside the table: " + work.table_restore([table.root_name]))
+    for doubt, rows in selection.doubts.items():
+        if not rows:
+            continue
+        beside = "for the rows as they were: " + work.table_restore({each.shape.then.root_name for each in rows})
+        history = f"to see their commits: {context.history}"
+        is_of_dropped = bool(rows[0].shape.unwritten)  # since the drop, the application has gone on deleting
+        verdict, message, hint = {
+            Doubt.DELETED: (
+                Verdict.NOTE if is_of_dropped else Verdict.MISSING,
+                "rows that were deleted since do not return with --column",
+                "to bring them back, leave out --column",
+            ),
+            Doubt.OTHER_KEY: (
+                Verdict.MISSING,
+                "rows that have got another key since stay as they are",
+                f"undo that commit; {history}",
+            ),
+            Doubt.UNFOLLOWED: (
+                Verdict.UNKNOWN,
+                "haop cannot follow rows through a rewritten table or missing WAL, and goes by their keys",
+                beside,
+            ),
+            Doubt.WRITTEN_SINCE: (
+                Verdict.MISSING,
+                "rows that both the nearby commits and others have changed stay as they are, counters too",
+                beside,
+            ),
+            Doubt.KEPT: (Verdict.NOTE, "values that were written since the column was added again stay", beside),
+            Doubt.SEVERAL_CHANGES: (
+                Verdict.NOTE,
+                "rows lose the changes of several commits",
+                f"to limit that, give --column, or a later target; {history}",
+            ),
+        }[doubt]
+        yield Remark(verdict, f"{message}: {samples.keys(rows)}", hint)
+    for name in dropped:
+        if not selection.entries:
+            message = f"the column {name} had no value in these rows, and is not added again"
+            yield Remark(Verdict.MISSING, message, f"to add it: {'; '.join(additions(state, [name]))}")
+        elif state.definitions[name].had_more:
+            message = f"the column {name} returns without its constraints, indexes and grants, or without its default"
+            yield Remark(Verdict.MISSING, message, f"look them up in a copy, and create them again: {work.copy}")
+    for message in state.recovery.remarks:
+        yield Remark(Verdict.NOTE, message)
+
+
+def of_nearby(context: Context, nearby: Nearby) -> Iterator[Remark]:
+    """Yield what the nearby commits leave even with consent."""
+    if nearby.routine:
+        has_keys = context.state.files(lambda table: table.is_dependent)
+        names = sorted(nearby.routine)
+        message = f"{', '.join(names)} lost rows in the same seconds, and has gone on doing so; those rows stay away"
+        hint = "if some belong to the mistake, restore them with their own condition"
+        yield Remark(Verdict.NOTE if has_keys else Verdict.UNKNOWN, message, hint)
+    if context.consent.nearby_deletes and nearby.inserted:
+        yield Remark(Verdict.NOTE, f"the rows that the nearby commits have inserted stay: {_counts(nearby.inserted)}")
+
+
+def of_search(context: Context, mistake: Mistake, own: Collection[Write]) -> Iterator[Remark]:
+    """Yield the earlier changes of matching rows, which the operator may have meant."""
+    state, hint = context.state, f"to go further back, give --before a commit of: {context.history}"
+    if earlier := [each for each in mistake.changed if each.lsn <= state.position]:
+        last = local_time(max(earlier).time)
+        message = f"matching rows whose last change was earlier, up to {last}, stay as they are: {len(earlier):,}"
+        yield Remark(Verdict.NOTE, message, hint)
+    repairs = state.journal.repairs(state.schemas_file, state.files(lambda table: table.is_chosen))
+    pasts = (state.journal.past(row, state.position) for row in state.matches)
+    writes = [each for past in pasts if (each := next(past, None)) and each.kind is Kind.UPDATED]
+    if own and (
+        recent := [each for each in writes if each.lsn not in repairs and min(own).time - each.time < LOOK_BACK]
+    ):
+        last_write = max(recent)
+        commit, time = state.journal.commit(last_write.lsn), local_time(last_write.time)
+        yield Remark(Verdict.NOTE, f"commit {commit} of {time} has also changed the rows, and that change stays", hint)
+
+
+def of_target(context: Context, own: Collection[Write]) -> Iterator[Remark]:
+    """Yield the deletes around the run of a row's delete whose rows are not in the state of the target."""
+    state, deletes = context.state, {each for each in own if each.kind is Kind.DELETED}
+    if not deletes or state.question.columns or not (files := state.files(lambda table: table.is_dependent)):
+        return
+    journal, lsns, counts = state.journal, {each.lsn for each in deletes}, Counter[str]()
+    totals = journal.totals(min(deletes).time - LOOK_BACK, max(deletes).time + runs.PAUSE)
+    losses = [each for each in totals if each.kind is Kind.DELETED and (each.file in files or each.lsn in lsns)]
+    run = {*runs.chained(losses, {each for each in losses if each.lsn in lsns})}
+    for each in (each for each in run if each.lsn <= state.position and each.file in files):
+        counts[state.tables[each.file].root_name] += each.rows
+    lsns = {each.lsn for each in run if each.lsn <= max(deletes).lsn}
+    for write in journal.writes([Kind.DELETED], files, state.position + 1, max(deletes).lsn):
+        since = takewhile(lambda each: each.lsn > state.position, journal.past_of(write))
+        if write.lsn in lsns and any(each.kind is Kind.INSERTED and each.lsn < write.lsn for each in since):
+            counts[state.tables[write.old.file].root_name] += 1
+    if counts:
+        message = (
+            "the deletes that ran up to these rows have also removed rows that were already gone at the target, or not"
+            f" yet there; they may be dependents, and stay away: {_counts(counts)}"
+        )
+        yield Remark(Verdict.UNKNOWN, message, f"repeat it without the target: {context.command()}")
+
+
+def refuse_unchanged(context: Context, mistake: Mistake, remarks: Sequence[Remark]) -> None:
+    """Refuse a moment that haop has found, if it has nothing to take back and no remark says why."""
+    if all(each.verdict is Verdict.NOTE for each in remarks) and mistake.last.kind is Kind.UPDATED:
+        question, time = context.state.question, local_time(mistake.last.time)
+        what = ", ".join(question.columns) or "the values"
+        raise Refused(
+            f"the last change to {question.rows}, at {time}, has left {what} the same",
+            hint=f"give --before an earlier commit of: {context.history}",
+        )
+
+
+def _counts(counts: Mapping[str, int]) -> str:
+    return ", ".join(f"{count:,} of {name}" for name, count in sorted(counts.items()))

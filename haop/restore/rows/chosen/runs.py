@@ -1,0 +1,68 @@
+"""Finds the run of deletes that has removed a row.
+
+The WAL does not say which session made a commit, so a run is known only by its rows and its short pauses.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Protocol, TypeVar
+
+from haop.restore.rows.chosen.journal import Version, Write
+from haop.restore.rows.chosen.state import Reference, State
+
+PAUSE = timedelta(seconds=2)  # the longest between two commits of a run
+
+
+class _Timed(Protocol):
+    @property
+    def time(self) -> datetime: ...
+
+
+_Event = TypeVar("_Event", bound=_Timed)
+
+
+def chained(events: Iterable[_Event], anchors: Collection[_Event]) -> Iterator[_Event]:
+    """Yield the anchors, and the events that only short pauses separate from one of them."""
+    run, is_anchored = list[_Event](), False
+    for event in sorted({*events, *anchors}, key=lambda each: each.time):
+        if run and event.time - run[-1].time > PAUSE:
+            yield from run if is_anchored else ()
+            run, is_anchored = [], False
+        run.append(event)
+        is_anchored |= event in anchors
+    yield from run if is_anchored else ()
+
+
+@dataclass(frozen=True, slots=True)
+class Family:
+    """What has happened to the dependents of a row that is gone. A write is None if the WAL does not show it."""
+
+    deleted: dict[Version, Write | None]
+    released: dict[Reference, Write | None]  # the references of rows that remain, to rows that are gone
+    run: set[Write]  # those of the writes that belong to the row's delete, and that delete
+
+
+def family(state: State, row: Version, others: Collection[Version]) -> Family:
+    """Return the dependents of a row at any depth. The `others` have families of their own."""
+    deleted, released, parents = dict[Version, Write | None](), dict[Reference, Write | None](), [row]
+    while parents:
+        end = state.fate(parent := parents.pop()).deletion
+        for reference in state.children.get(parent, ()):
+            child, fate = reference.child, state.fate(reference.child)
+            if not fate.deletion:  # its foreign key has let the parent go, so it was changed by then
+                released[reference] = max((each for each in fate.writes if end and each.lsn <= end.lsn), default=None)
+            if fate.may_be_gone and child != row and child not in others and child not in deleted:
+                deleted[child] = fate.deletion
+                parents.append(child)
+    end, writes = state.fate(row).deletion, filter(None, [*deleted.values(), *released.values()])
+    return Family(deleted, released, {*chained(writes, {end})} if end else set())
+
+
+def writes_of(state: State) -> set[Write]:
+    """Return the runs of the matching rows that were deleted, and all writes of the others."""
+    matches, found = {*state.matches}, set[Write]()
+    for row in matches:
+        fate = state.fate(row)
+        found.update(family(state, row, matches).run if fate.deletion else fate.writes)
+    return found

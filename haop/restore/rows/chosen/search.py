@@ -1,0 +1,269 @@
+"""Recovers the states in which the condition runs, and finds the moment before a row's last change.
+
+The WAL has no values, so a row must first be seen in some state. The end of the newest backup needs no replay, and has
+most rows. A row that was written later is seen just before it was deleted, or in the latest state.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from itertools import chain, takewhile
+
+from haop.backup.choice import Target, wal_runs
+from haop.backup.recovery import Recovery
+from haop.backup.repository import Backup, Repository, local_time
+from haop.backup.service import BackupService
+from haop.errors import Refused
+from haop.model.lsn import Lsn
+from haop.restore.rows import migration
+from haop.restore.rows.chosen import runs
+from haop.restore.rows.chosen.journal import END, Journal, Kind, Version, Write
+from haop.restore.rows.chosen.question import Question
+from haop.restore.rows.chosen.state import State
+from haop.system.progress import Progress
+
+LOOK_BACK = timedelta(minutes=10)  # somebody who deletes by hand pauses for longer than a program
+_BACKUPS = (0, 1, 2, 6)  # in which to look, counted from the newest: about a week
+_LOOKS = 2  # for each backup, before the deletes of younger rows
+_STEPS = 3  # back along a run of deletes
+_GIVE_A_TIME = 'give a time at which the rows were right, as: --to-time "yesterday 14:00"'
+
+
+@dataclass(slots=True)
+class Mistake:
+    """The last change of the matching rows, as far as the recovered states show it."""
+
+    last: Write
+    run: set[Write]
+    # Before that run, with their tables:
+    deleted: dict[Write, str] = field(
+        default_factory=dict
+    )  # the deletes of matching rows, and recent ones of dependents
+    changed: set[Write] = field(default_factory=set)  # the last changes of other matching rows
+
+
+class Search:
+    """The recoveries of one command."""
+
+    def __init__(self, service: BackupService, found: Repository, question: Question, progress: Progress) -> None:
+        self._service, self._found, self._question, self._progress = service, found, question, progress
+        self.journal = Journal(service, found, question.database_oid, question.files)
+        self.states: dict[int, State] = {}  # by the position before which they end
+        # The newest first. No row can be followed across a gap in the WAL.
+        first = max((wal.start for wal in wal_runs(found, found.history)), default=Lsn(END))
+        usable = (each for each in found.backups if each.intact and found.history.has(each.timeline, each.end))
+        self._backups = [each for each in usable if each.start >= first][::-1]
+
+    @property
+    def backups(self) -> Sequence[Backup]:
+        """The backups from which the WAL leads to today, the newest first."""
+        if not self._backups:
+            raise Refused("no backup leads to today's rows", hint=f"{_GIVE_A_TIME}; what is possible: haop backup list")
+        return self._backups
+
+    def close(self) -> None:
+        self.journal.close()
+
+    def read(self, recovery: Recovery, title: str, further: Sequence[str] = ()) -> State:
+        """Run the condition in a recovered copy, while the WAL since then is read."""
+        state = State(self._question, recovery, self.journal)
+        with self._progress.step(title) as say, ThreadPoolExecutor(1) as pool:
+            reading = pool.submit(self.journal.extend, state.position)
+            state.read(say, reading.result, further)
+            reading.result()
+        return state
+
+    def before(self, lsn: int, further: Sequence[str] = ()) -> State:
+        """Return the state before a position of the WAL.
+
+        Raises:
+            Refused: no backup reaches it, or PostgreSQL refuses the condition.
+        """
+        if further or lsn not in self.states:
+            recovery = Recovery(self._service, self._found, Target(lsn=Lsn(lsn)) if lsn < END else Target())
+            time = recovery.choice.commit or recovery.choice.backup.ended
+            state = self.states[lsn] = self.read(
+                recovery, f"look for the rows in the state of {local_time(time)}", further
+            )
+            if state.error and not state.error.lacks_column:
+                raise state.error
+        return self.states[lsn]
+
+    def look_around(self, backup: Backup, *, is_for_all: bool = False) -> None:
+        """Look for the rows in a backup, and before some later deletes of rows that no state has shown.
+
+        Unless it `is_for_all` changes, only deletes after the last known change count.
+        """
+        self.before(backup.end.position)
+        for _ in range(_LOOKS):
+            first = backup.end.position if is_for_all else self._after_last_change(backup)
+            # A row that haop has brought back is another row to the WAL.
+            repairs = (lsn + 1 for lsn in sorted(self.repairs(), reverse=True) if lsn >= first)
+            deletes = (each.lsn for each in self.unseen(self._chosen_files(), first, END, self.states.values()))
+            if not (lsn := next((each for each in chain(repairs, deletes) if each not in self.states), None)):
+                return
+            self.before(lsn)
+
+    def find(self, *, with_other_deletes: bool) -> tuple[State, Mistake]:
+        """Return the state before the last change of the matching rows, and before the deletes that ran up to it.
+
+        Raises:
+            Refused: haop cannot follow the rows.
+        """
+        mistake = self._locate()
+        if mistake.last.kind is Kind.DELETED:
+            self._cover(min(mistake.run).time - LOOK_BACK)
+            mistake = self._mistake() or mistake  # the journal has numbered its records anew
+        for step in range(_STEPS):
+            if not (lsn := self._unseen_before(mistake, is_first=not step)) or lsn in self.states:
+                break
+            self.before(lsn)
+            mistake = self._mistake() or mistake
+        state = self.before(min(chain(mistake.run, mistake.deleted if with_other_deletes else ())).lsn)
+        return state if state.matches else self._last_matching(state), self._mistake() or mistake
+
+    def repairs(self) -> set[int]:
+        """Return the commits by which haop has changed rows of the table."""
+        schemas_file = max(each.schemas_file for each in self.states.values())
+        return self.journal.repairs(schemas_file, self._chosen_files())
+
+    def unseen(self, files: Collection[int], first: int, last: int, states: Collection[State]) -> Iterator[Write]:
+        """Yield the deletes of versions that none of these states has, the last one first."""
+        for write in self.journal.writes([Kind.DELETED], files, first, last):
+            past = self.journal.past_of(write)
+            birth = next((each for each in past if each.lsn < write.lsn or each.kind is Kind.INSERTED), None)
+            born = birth.lsn if birth else 0
+            if born < write.lsn and not any(
+                born <= each.position < write.lsn and write.old.file in each.tables and not each.error
+                for each in states
+            ):
+                yield write
+
+    def _cover(self, time: datetime) -> None:
+        """Have the journal begin before a time."""
+        found = self._found
+        numbers = [number for (_, number), segment in found.segments.items() if segment.written >= time]
+        self.journal.extend(max(min(numbers, default=END) * found.segment_bytes, self.backups[-1].end.position))
+
+    def refusal(self, way: str = _GIVE_A_TIME) -> Refused:
+        """Return the error for rows that no state has shown. `way` says how to look elsewhere."""
+        states = self.states.values()
+        errors = [each.error for each in states if each.error]
+        if errors and len(errors) == sum(bool(each.files(lambda table: table.is_chosen)) for each in states):
+            return errors[-1]
+        times = sorted(each.recovery.choice.commit or each.recovery.choice.backup.ended for each in states)
+        period = f"since {local_time(times[0])}" if times else "of the backups"
+        return Refused(
+            f"haop has found no row of {self._question.rows} in {len(times)} states {period}",
+            hint=f"check the condition; if the rows were there only earlier or briefly, {way}",
+        )
+
+    def _locate(self) -> Mistake:
+        for backup in (
+            self.backups[place] for place in sorted({min(each, len(self.backups) - 1) for each in _BACKUPS})
+        ):
+            self.look_around(backup)
+            if not (self._mistake() or self._has_followed_row()):
+                self.before(END)
+            if not self.journal.is_whole:
+                problem = "the archive lacks some of the WAL, so haop cannot tell when the rows were last changed"
+                raise Refused(problem, hint=f"{_GIVE_A_TIME}; to see what is wrong: haop status")
+            if mistake := self._mistake():
+                return mistake
+            if any(state.fate(row).is_lost for state, row in self.sightings()):
+                raise Refused(
+                    f"haop cannot follow the rows of {self._question.rows}: the table was truncated or rewritten, as by"
+                    " VACUUM FULL or a migration, or they have moved to another partition",
+                    hint=_GIVE_A_TIME,
+                )
+        if self._has_followed_row():
+            since = local_time(backup.ended)
+            raise Refused(f"no row of {self._question.rows} was changed or deleted since {since}", hint=_GIVE_A_TIME)
+        raise self.refusal()
+
+    def sightings(self) -> Iterator[tuple[State, Version]]:
+        """Yield each matching row of each state."""
+        return ((state, row) for state in self.states.values() for row in state.matches)
+
+    def _has_followed_row(self) -> bool:
+        return any(not state.fate(row).is_lost for state, row in self.sightings())
+
+    def _chosen_files(self) -> set[int]:
+        return {*self._question.own_files}.union(*(each.files(lambda t: t.is_chosen) for each in self.states.values()))
+
+    def _after_last_change(self, backup: Backup) -> int:
+        mistake = self._mistake()
+        return max(max(mistake.run).lsn + 1 if mistake else 0, backup.end.position)
+
+    def _mistake(self) -> Mistake | None:
+        repairs, changes = self.repairs(), list[tuple[Write, State, Version]]()
+        for state, row in self.sightings():
+            if not (fate := state.fate(row)).is_lost:
+                past = takewhile(lambda each: each.kind is Kind.UPDATED, self.journal.past(row, state.position))
+                if last := next((each for each in chain(fate.writes[::-1], past) if each.lsn not in repairs), None):
+                    changes.append((last, state, row))
+        if not changes:
+            return None
+        last = max(write for write, _, _ in changes)
+        # After a repair, the same rows can have been deleted twice within a pause.
+        repaired = max((lsn for lsn in repairs if lsn < last.lsn), default=0)
+        own = {*runs.chained((write for write, _, _ in changes if write.lsn > repaired), {last})}
+        mistake, matches = Mistake(last, {*own}), {each: {*each.matches} for each in self.states.values()}
+        keys = {self._key(state, row) for write, state, row in changes if write in own}
+        dependents: dict[Write, str] = {}
+        for write, state, row in changes:
+            if write in own and write.kind is Kind.DELETED:
+                family = runs.family(state, row, matches[state])
+                mistake.run |= family.run
+                dependents |= {each: state.tables[each.old.file].root_name for each in family.deleted.values() if each}
+            elif write not in own and self._key(state, row) not in keys:
+                if write.kind is Kind.DELETED:
+                    mistake.deleted[write] = self._question.table
+                else:
+                    mistake.changed.add(write)
+        since = min(mistake.run).time - LOOK_BACK
+        mistake.deleted |= {
+            each: name for each, name in dependents.items() if each not in mistake.run and each.time > since
+        }
+        return mistake
+
+    def _key(self, state: State, row: Version) -> object:
+        then = state.tables[row.file]
+        if not (table := next((each for each in self._question.members if each.oid == then.oid), None)):
+            return row
+        names, values = {term.left for term in table.key}, state.values[row].split(b"\t")
+        pairs = zip(migration.match(table, then.columns), values, strict=True)
+        return tuple(value for column, value in pairs if column and column.name in names)
+
+    def _unseen_before(self, mistake: Mistake, *, is_first: bool) -> int | None:
+        """Return the first commit before a run that has deleted rows of which haop does not know the parents."""
+        states = [each for each in self.states.values() if each.matches]
+        files = set[int]().union(*(each.files(lambda table: table.is_dependent) for each in states))
+        if mistake.last.kind is not Kind.DELETED or self._question.columns or not files:
+            return None
+        first = min(mistake.run)
+        born = self.journal.birth(mistake.last.old, mistake.last.lsn, mistake.last.number)
+        lowest = max(born + 1, self.journal.first_since(first.time - LOOK_BACK), self.backups[-1].end.position)
+        unseen = {each.lsn: each for each in self.unseen(files, lowest, first.lsn - 1, states)}
+        if not unseen:
+            return None
+        lsn = min(unseen) if is_first else min(runs.chained(unseen.values(), {first})).lsn
+        return lsn if lsn < first.lsn else None
+
+    def _last_matching(self, empty: State) -> State:
+        """Return the last state in which a row matched: one of its changes has ended that."""
+        writes = (write for state, row in self.sightings() for write in state.fate(row).writes)
+        commits, found = sorted({each.lsn for each in writes if each.lsn <= empty.position}), None
+        while commits:
+            middle = len(commits) // 2
+            if (state := self.before(commits[middle])).matches:
+                commits, found = commits[middle + 1 :], state
+            else:
+                commits = commits[:middle]
+        if not found:
+            raise empty.error or Refused(
+                f"the rows of {self._question.rows} did not match that condition before their last change",
+                hint="the condition describes the rows as they were; name them by their key",
+            )
+        return found

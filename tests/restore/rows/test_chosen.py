@@ -1,0 +1,222 @@
+"""`haop restore rows` and `haop backup changes --where`. The expected rows are read before each mistake."""
+
+import json
+import re
+import shlex
+import time
+
+from tests.backup.support import take_backup
+
+PAUSE = 2.5  # longer than a pause within a run of deletes
+FEEDS = """
+    CREATE TABLE users (id serial PRIMARY KEY, name text UNIQUE NOT NULL);
+    CREATE TABLE tokens (id serial PRIMARY KEY, owner int NOT NULL REFERENCES users ON DELETE CASCADE);
+    CREATE TABLE feeds (id serial PRIMARY KEY, owner int NOT NULL REFERENCES users ON DELETE CASCADE, title text);
+    CREATE TABLE entries (id serial PRIMARY KEY, feed int NOT NULL REFERENCES feeds ON DELETE CASCADE, body text);
+    CREATE TABLE enclosures (entry int NOT NULL REFERENCES entries ON DELETE CASCADE,
+        url text NOT NULL, UNIQUE (entry, url));
+    CREATE TABLE shares (id serial PRIMARY KEY, entry int REFERENCES entries ON DELETE SET NULL, note text);
+    INSERT INTO users (name) VALUES ('ana'), ('ben');
+    INSERT INTO tokens (owner) VALUES (1), (1), (2);
+    INSERT INTO feeds (owner, title) VALUES (1, 'news'), (2, 'sport');
+    INSERT INTO entries (feed, body) SELECT 1 + n % 2, E'line\\t\\\\N\\n' || n FROM generate_series(1, 20) AS n;
+    INSERT INTO enclosures SELECT id, 'a.mp3' FROM entries;
+    INSERT INTO shares (entry) VALUES (2), (3)"""
+OF_FEEDS = ("users", "tokens", "feeds", "entries", "enclosures", "shares")
+RENTALS = """
+    CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN NEW.last_update = clock_timestamp(); RETURN NEW; END';
+    CREATE TABLE address (id int PRIMARY KEY, street text, phone text, last_update timestamptz DEFAULT now());
+    CREATE TABLE customer (id serial PRIMARY KEY, name text, address int NOT NULL REFERENCES address);
+    CREATE TABLE rental (id int PRIMARY KEY, customer int NOT NULL REFERENCES customer);
+    CREATE TABLE payment (id int, day int, customer int NOT NULL, rental int, PRIMARY KEY (day, id))
+        PARTITION BY LIST (day);
+    CREATE TABLE payment_0 PARTITION OF payment FOR VALUES IN (0);
+    CREATE TABLE payment_1 PARTITION OF payment FOR VALUES IN (1);
+    ALTER TABLE payment_0 ADD FOREIGN KEY (customer) REFERENCES customer, ADD FOREIGN KEY (rental) REFERENCES rental;
+    CREATE TRIGGER touch BEFORE UPDATE ON address FOR EACH ROW EXECUTE FUNCTION touch();
+    INSERT INTO address SELECT n, 'street ' || n, 'phone ' || n FROM generate_series(1, 9) AS n;
+    INSERT INTO customer (name, address) SELECT 'customer ' || n, n FROM generate_series(1, 9) AS n;
+    INSERT INTO rental SELECT n, 1 + n % 9 FROM generate_series(1, 90) AS n;
+    INSERT INTO payment SELECT id, id % 2, customer, id FROM rental"""
+OF_RENTALS = ("address", "customer", "rental", "payment")
+
+
+def restore(database, table, condition, *options, code=0):
+    """Run the command, and return its screen on one line."""
+    where = ["--where", condition] if condition else []
+    printed = database.haop("restore", "rows", table, *where, *options, "-d", database.name, "--yes", code=code)
+    return " ".join(printed.split())
+
+
+def follow(database, *words, code):
+    """Run a command, and then its next step, which must succeed."""
+    printed = database.haop(*words, "--yes", "--json", code=code)
+    step = json.loads(printed[printed.index("{\n") :])["outcome"]["next_step"]
+    return database.haop(*shlex.split(step.partition(": haop ")[2]), "--yes")
+
+
+def in_turn(database, *statements):
+    """Commit each statement on its own, without pauses."""
+    database.write("; ".join(f"BEGIN; {each}; COMMIT" for each in statements))
+
+
+def now(database):
+    return database.sql("SELECT clock_timestamp()")[0][0].isoformat()
+
+
+def delete_customer(database, number):
+    tables = (("payment", "customer"), ("rental", "customer"), ("customer", "id"))
+    in_turn(database, *(f"DELETE FROM {table} WHERE {column} = {number}" for table, column in tables))
+
+
+def test_a_feed_returns_with_the_entries_that_a_loop_has_deleted(shop):
+    shop.write(FEEDS)
+    take_backup(shop.cluster)
+    shop.write("INSERT INTO entries (id, feed, body) VALUES (22, 1, 'younger than the backup'), (23, 2, 'too')")
+    shop.write("UPDATE entries SET body = 'read' WHERE id = 4; DELETE FROM entries WHERE id = 5")
+    expected = shop.rows(*OF_FEEDS)
+    in_turn(shop, *(f"DELETE FROM entries WHERE id = {n}" for n in range(22, 0, -2)), "DELETE FROM feeds WHERE id = 1")
+    lost = shop.rows(*OF_FEEDS)
+
+    plan = restore(shop, "feeds", "title = 'news'", "--dry-run")
+    assert "id = 1: now deleted; was owner = 1, title = 'news'" in plan
+    assert "entry: was 2, is NULL" in plan
+    assert re.search(r"as in the state before \d{4}-\d\d-\d\d \d\d:\d\d:\d\d", plan)
+    assert shop.rows(*OF_FEEDS) == lost
+
+    restore(shop, "feeds", "title = 'news'")
+    assert shop.rows(*OF_FEEDS) == expected
+    assert "nothing was changed" in restore(shop, "feeds", "title = 'news'")
+
+    shop.write("UPDATE entries SET body = 'between the mistakes' WHERE id = 6")
+    expected = shop.rows(*OF_FEEDS)
+    shop.write("DELETE FROM feeds WHERE id = 1")
+    restore(shop, "feeds", "title = 'news'")
+    assert shop.rows(*OF_FEEDS) == expected
+
+
+def test_a_revoked_token_returns_only_with_its_own_consent(shop):
+    shop.write(FEEDS)  # no backup has these rows
+    target, with_token = now(shop), shop.rows(*OF_FEEDS)
+    shop.write("DELETE FROM tokens WHERE id = 1")
+    expected = shop.rows(*OF_FEEDS)
+    time.sleep(PAUSE)
+    shop.write("DELETE FROM users WHERE id = 1")
+
+    assert "stay away: 1 of public.tokens" in restore(shop, "users", "name = 'ana'", code=3)
+    assert shop.rows(*OF_FEEDS) == expected
+    follow(shop, "restore", "rows", "users", "--where", "name = 'ana'", "--to-time", target, code=3)
+    assert shop.rows(*OF_FEEDS) == with_token
+
+
+def test_a_customer_returns_after_a_migration_and_a_missing_parent_needs_consent(books):
+    books.write(RENTALS)
+    target, expected = now(books), books.rows(*OF_RENTALS)
+    delete_customer(books, 7)
+    books.write("DELETE FROM address WHERE id = 7")
+    books.write("ALTER TABLE rental ADD kind text NOT NULL DEFAULT 'new'; ALTER TABLE rental ALTER id TYPE bigint")
+    lost = books.rows(*OF_RENTALS)
+
+    refusal = restore(books, "customer", "id = 7", "--to-time", target, code=2)
+    assert "parents that were deleted, and stay away: 1 of public.address (id = 7)" in refusal
+    assert books.rows(*OF_RENTALS) == lost
+    restore(books, "customer", "id = 7", "--to-time", target, "--with-parents")
+    assert books.sql("SELECT DISTINCT kind FROM public.rental") == [("new",)]
+    books.write("ALTER TABLE rental DROP kind")
+    assert books.rows(*OF_RENTALS) == expected
+
+
+def test_a_target_within_the_run_is_not_taken_for_the_whole_mistake(shop):
+    shop.write(RENTALS)
+    expected = shop.rows(*OF_RENTALS)
+    shop.write("DELETE FROM payment WHERE customer = 7; DELETE FROM rental WHERE customer = 7")
+    commit = shop.commit("DELETE FROM customer WHERE id = 7")
+    follow(shop, "restore", "rows", "customer", "--where", "id = 7", "--before", commit, code=3)
+    assert shop.rows(*OF_RENTALS) == expected
+
+
+def test_a_reused_key_is_a_conflict_and_gets_no_children(shop):
+    shop.write(RENTALS)
+    target = now(shop)
+    delete_customer(shop, 7)
+    shop.write("INSERT INTO customer VALUES (7, 'somebody else', 1)")
+    later = shop.rows(*OF_RENTALS)
+    assert "another row has this key" in restore(shop, "customer", "id = 7", "--to-time", target, code=2)
+    restore(shop, "rental", "customer = 7", "--to-time", target, "--skip-conflicts", code=3)
+    assert shop.rows("customer", "rental") == later[1:3]
+
+
+def test_an_overwritten_row_is_found_among_similar_commits(shop):
+    shop.write(RENTALS)
+    take_backup(shop.cluster)
+    expected = shop.sql("SELECT * FROM public.address WHERE id = 5")
+    commits = [shop.commit(f"UPDATE address SET street = 'moved' WHERE id = {n}") for n in (4, 5, 6)]
+
+    listed = shop.haop("backup", "changes", "--table", "address", "--where", "id = 5")
+    assert {*re.findall(r"\b[0-9A-F]+/[0-9A-F]{6,}", listed)} == {commits[1]}
+    assert "street: was 'street 5', is 'moved'" in restore(shop, "address", "id = 5")
+    assert "nothing was changed" in restore(shop, "address", "id = 5")
+    assert shop.sql("SELECT * FROM public.address WHERE id = 5") == expected
+
+    shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
+    assert "has left street the same" in restore(shop, "address", "id = 4", "--column", "street", code=2)
+    screen = restore(shop, "address", "id = 4", "--column", "street", "--before", commits[0], "--sql-only")
+    assert shop.sql("SELECT street FROM public.address WHERE id = 4") == [("moved",)]
+    shop.haop(*shlex.split(screen.rpartition(" haop ")[2]))
+    rows = shop.sql("SELECT street, phone FROM public.address WHERE id IN (4, 6) ORDER BY id")
+    assert rows == [("street 4", "later"), ("moved", "phone 6")]
+
+    shop.write("UPDATE address SET street = 'wrong' WHERE id = 8")
+    shop.sql("VACUUM FULL public.address")
+    assert "cannot follow" in restore(shop, "address", "id = 8", code=2)
+
+
+def test_without_foreign_keys_the_nearby_deletes_are_offered(shop):
+    shop.write("""
+        CREATE TABLE "user" (id int PRIMARY KEY, name text, is_locked bool DEFAULT false, followers int, repos int);
+        CREATE TABLE repository (id int PRIMARY KEY, owner int); CREATE TABLE follow (id int PRIMARY KEY, follower int);
+        INSERT INTO "user" VALUES (1, 'ana', false, 0, 2), (2, 'ben', false, 1, 1);
+        INSERT INTO repository VALUES (1, 1), (2, 1), (3, 2); INSERT INTO follow VALUES (1, 1)""")
+    expected = shop.rows('"user"', "repository", "follow")
+    in_turn(
+        shop,
+        'UPDATE "user" SET is_locked = true WHERE id = 1',
+        *(f'DELETE FROM repository WHERE id = {n}; UPDATE "user" SET repos = repos - 1 WHERE id = 1' for n in (1, 2)),
+        'UPDATE "user" SET followers = 0 WHERE id = 2; DELETE FROM follow; DELETE FROM "user" WHERE id = 1',
+    )
+    assert "1 of public.follow, 2 of public.repository" in restore(shop, "user", "name = 'ana'", "--dry-run")
+    follow(shop, "restore", "rows", "user", "--where", "name = 'ana'", code=3)
+    assert shop.rows('"user"', "repository", "follow") == expected
+
+
+def test_a_dropped_column_returns_and_keeps_the_values_written_since(shop):
+    shop.write("""
+        CREATE TABLE orders (id int PRIMARY KEY, price numeric(8, 2) DEFAULT 1, note text);
+        INSERT INTO orders VALUES (1, 1.5, 'one'), (2, 2.5, 'two'), (3, NULL, 'three')""")
+    shop.haop("backup", "changes")  # records the names
+    shop.write("ALTER TABLE orders DROP note; ALTER TABLE orders ADD note varchar(20) NOT NULL DEFAULT ''")
+    shop.write("UPDATE orders SET note = 'typed since' WHERE id = 2")
+    restore(shop, "orders", None, "--column", "note")
+    shop.write("ALTER TABLE orders DROP price; INSERT INTO orders VALUES (4, 'four')")
+    restore(shop, "orders", None, "--column", "price")
+    shop.write("INSERT INTO orders VALUES (5, 'five')")
+    assert shop.rows("orders") == [
+        ["(1,one,1.50)", '(2,"typed since",2.50)', "(3,three,)", "(4,four,)", "(5,five,1.00)"]
+    ]
+
+
+def test_the_condition_runs_only_on_the_copy_and_without_a_superusers_rights(shop):
+    shop.write("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1), (2)")
+    shop.sql("CREATE FUNCTION public.version_file() RETURNS text SECURITY DEFINER RETURN pg_read_file('PG_VERSION')")
+    target = now(shop)
+    shop.write("DELETE FROM orders")
+    for condition, reason in {
+        "public.version_file() <> ''": "permission denied",
+        "true); SELECT (1": "multi-query",
+        "colour = 1": 'column "colour" does not exist',
+        "id = 3 -- \\q '": "has no row of public.orders",
+    }.items():
+        assert reason in restore(shop, "orders", condition, "--to-time", target, code=2)
+    assert "has no table public.order" in restore(shop, "order", "true", code=2)
+    assert shop.rows("orders") == [[]]
