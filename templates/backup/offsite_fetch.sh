@@ -316,5 +316,5 @@ discard() {
 }
 
 has_files() {  # prints a line if the store has restic's repository with the application's files
-    list_store --files-only --include /config "store:$HAOP_STORE/haop-files/" 2>"$state/errors" || refuse_unreadable
+    list_store --exclude /deletion-test "store:$HAOP_STORE/haop-files/" 2>"$state/errors" || refuse_unreadable
 }

@@ -31,18 +31,20 @@ def take_snapshot(cluster: Cluster, name: str, operator: Operator, *, full: bool
             return None
         pause.require_going_on(cluster)
         before = task.status.read()
-        if repairs := full and before.damage:
+        if repairs := full and bool(before.damage):
             with operator.step("drop the damaged parts of the snapshots") as report:
-                task.repository.run(Repair(of_snapshots=False), bool, report)
+                repairs = task.repository.run(Repair(of_snapshots=False), bool, report)
         with operator.step("back up the application's files") as report:
-            taken = task.take_snapshot(lambda: wal_position(cluster), report, name=name, rereads=full)
+            taken = task.take_snapshot(lambda: wal_position(cluster), report, name=name, rereads=full, repairs=repairs)
         if repairs:
             _complete_repair(task, operator)
     except HaopError as error:
         raise Degraded(f"the application's files were not backed up: {error.message}", hint=error.hint) from error
+    if (after := task.status.read()).lost_at != before.lost_at:
+        operator.warn(findings.loss(after), "haop explain file-backup-anew")
     if taken.refuses_deletion and not before.refuses_deletion:
         operator.remark("note: the store refuses deletions, so no snapshot of the files expires")
-    if new := task.new_mounts(task.status.read(), task.containers()):
+    if new := task.new_mounts(after, task.containers()):
         message = f"the snapshot of the application's files lacks new mounts: {', '.join(new)}"
         raise Degraded(message, hint=mounts.new_mounts_hint(new))
     if problems := [*taken.problems, *(each.loss for each in taken.lacking)]:

@@ -2,12 +2,13 @@
 
 import shlex
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 from haop.backup.files.choice import moment
 from haop.backup.files.emptied import Contents
 from haop.backup.files.mounts import new_mounts_hint
 from haop.backup.files.records import Status
-from haop.backup.files.task import INCOMPLETE, PRUNE, SNAPSHOT, TEST
+from haop.backup.files.task import DAY, INCOMPLETE, PRUNE, SNAPSHOT, TEST
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds
@@ -61,6 +62,9 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             message=f"the snapshots of the application's files are damaged: {status.damage}",
             hint=f"store the files again, {where or 'with: '}haop backup --full",
         )
+    if status.loss and now - status.lost_at < 7 * DAY:
+        # Without a hint, which would change the exit code of `haop status --strict`.
+        yield Finding(code="file-backup-anew", severity=Severity.INFO, message=loss(status))
     if status.new_mounts:
         yield Finding(
             code="file-backup-new-mount",
@@ -68,6 +72,14 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             message=f"the application has new mounts, which are not backed up: {', '.join(status.new_mounts)}",
             hint=new_mounts_hint(status.new_mounts, where or "run: "),
         )
+
+
+def loss(status: Status) -> str:
+    """Return the message about lost snapshots. Its text does not change with time, because each new text is sent."""
+    return (
+        f"at {datetime.fromtimestamp(status.lost_at, UTC):%F %T} UTC {status.loss}, so earlier snapshots of the "
+        "application's files may be lost; haop stores all files again, in a new repository if the old one is not whole"
+    )
 
 
 def emptied_hint(lost: Contents, where: str = "") -> Hint:

@@ -21,6 +21,7 @@ from haop.backup.files.protocol import (
     ListSnapshots,
     ReadManifest,
     Restore,
+    SnapshotsLost,
     Store,
 )
 from haop.backup.files.survey import Survey
@@ -182,6 +183,8 @@ def _result(running: RunningWorker, kind: type[T], report: Callable[[str], None]
             report(answer.pop("progress"))
         if "result" in answer:
             return converted(answer["result"], kind)
+    if "lost" in answer:
+        raise SnapshotsLost(answer["lost"])
     reason = answer.get("error") or running.last_error or "its container was killed, or ran out of memory"
     raise HaopError(shortened(one_line(reason)), hint="haop explain file-backup-failed")
 

@@ -1,6 +1,6 @@
 """The jobs of the container that runs restic, and their results. Both sides always have the same code.
 
-The container reads its job from a file. Each line that it prints is JSON, with "progress", "result" or "error".
+The container reads its job from a file. Each line that it prints is JSON, with "progress", "result", "error" or "lost".
 A container that is shared then waits for a further job.
 """
 
@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import Manifest
 from haop.backup.sftp_address import SftpAddress
+from haop.errors import HaopError
 
 WORK = "/work"  # a volume that is deleted with the container
 # The mark is written after the file, and has the job's number. The worker must not delete a mark: Docker sets the
@@ -22,6 +23,10 @@ NAME, PAIRED, REHEARSAL, REPAIRED = "name", "paired", "rehearsal", "repaired"
 REPLACES = "replaces"  # the ID of an attempt whose manifest lacks problems; a store may refuse to delete it
 PREVIOUS = "previous"  # the ID of the snapshot before it: after a correction of the clock, that has a later time
 WAL_POSITION, PREVIOUS_END = "wal", "previous-end"  # TIMELINE:LSN at its start, and at the end of the one before it
+
+
+class SnapshotsLost(HaopError):
+    """Objects of the repository are gone. The job has changed nothing, so that the loss is recorded first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +58,14 @@ class Snapshot:
     bytes: int = 0
 
 
+@dataclass(frozen=True, slots=True)
+class Inspect:
+    """List the repository, and raise `SnapshotsLost` if a snapshot cannot build on it."""
+
+    previous: str = ""  # the ID of this cluster's newest snapshot
+    is_loss_reported: bool = False  # a snapshot then begins a new repository
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Take:
     """Take a snapshot. The result is `Taken`."""
@@ -67,6 +80,7 @@ class Take:
     emptied: tuple[Contents, ...] = ()  # likewise
     missing: tuple[str, ...] = ()  # the names of the selected mounts that do not exist
     rereads: bool = False  # also unchanged files
+    inspection: Inspect | None = Inspect()  # None during a repair, which stores the missing data again
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -61,6 +61,8 @@ class Status:
     problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job
     damage: str = ""
     refuses_deletion: bool = False
+    loss: str = ""  # what the repository has lacked, so that all files were stored again
+    lost_at: float = 0  # when that was found
 
     @property
     def snapshot_at(self) -> float:

@@ -44,6 +44,9 @@ def run_due_jobs(
     if SNAPSHOT in due:
         with tolerated("the application's files were not backed up"):
             task.take_snapshot(position, _ignore)
+    if PRUNE in due and task.archive.files_seconds > DAY:
+        with tolerated("the snapshots of the application's files were not listed"):
+            task.inspect(_ignore)
     if PRUNE in due:
         with tolerated("expired snapshots of the application's files were not removed"):
             task.prune(retained, _ignore)

@@ -27,8 +27,10 @@ from haop.backup.files.protocol import (
     REHEARSAL,
     WAL_POSITION,
     Check,
+    Inspect,
     Prune,
     RetainedBackup,
+    SnapshotsLost,
     Take,
     Taken,
 )
@@ -101,7 +103,13 @@ class Task:
         return [each for each in reversed(found) if ADOPTED_SERVICE_OF not in each["Labels"]]
 
     def take_snapshot(
-        self, position: Callable[[], str], report: Report, *, name: str = "", rereads: bool = False
+        self,
+        position: Callable[[], str],
+        report: Report,
+        *,
+        name: str = "",
+        rereads: bool = False,
+        repairs: bool = False,
     ) -> Taken:
         """Take a snapshot; `position` asks for the WAL's. Raises `HaopError` if there is none afterwards."""
         while self.repository.is_busy():  # the manifest would be outdated after a long wait
@@ -138,9 +146,15 @@ class Task:
                 emptied=before.emptied,
                 missing=tuple(each.name for each in selection.manifest.mounts if each not in manifest.mounts),
                 rereads=rereads,
+                inspection=None if repairs else _inspection(before),
             )
             sources = {each.location: each.path for each in outermost(manifest.mounts)}
-            taken = self.repository.run(job, Taken, report, read_only=sources)
+            try:
+                taken = self.repository.run(job, Taken, report, read_only=sources)
+            except SnapshotsLost as error:
+                self._record_loss(error)
+                job = replace(job, inspection=Inspect(is_loss_reported=True))
+                taken = self.repository.run(job, Taken, report, read_only=sources)
         ended, end = math.ceil(time.time()), position()  # a restore's target has whole seconds
         self.status.update(
             lambda status: replace(
@@ -163,6 +177,19 @@ class Task:
             )
         )
         return taken
+
+    def inspect(self, report: Report) -> None:
+        """List the repository, as each snapshot does first. A loss makes a snapshot due."""
+        try:
+            self.repository.run(_inspection(self.status.read()), bool, report)
+        except SnapshotsLost as error:
+            self._record_loss(error)
+
+    def _record_loss(self, error: SnapshotsLost) -> None:
+        """Record that no snapshot counts until the next one, which may take hours."""
+        self.status.update(
+            lambda old: replace(old, loss=error.message, lost_at=time.time(), taken_at=0, snapshot="", damage="")
+        )
 
     def prune(self, retained: Retained, report: Report) -> int:
         """Remove the snapshots that no backup of the database and no emptied mount needs, and return their number."""
@@ -277,6 +304,10 @@ def wal_position(cluster: Cluster) -> str:
 def with_problem(status: Status, job: str, problem: str) -> Status:
     """Return the status with this problem of a job; an empty one removes it."""
     return replace(status, problems={key: text for key, text in {**status.problems, job: problem}.items() if text})
+
+
+def _inspection(status: Status) -> Inspect:
+    return Inspect(status.snapshot, is_loss_reported=bool(status.loss) and not status.taken_at)
 
 
 def _paths(selection: Selection) -> tuple[list[str], tuple[str, ...]]:

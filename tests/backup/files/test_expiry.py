@@ -103,7 +103,7 @@ def test_worker_keeps_the_snapshots_that_the_backups_need(backups, kept):
     ]
     retained = (RetainedBackup(id=str(age), ended=now - age * DAY, has_later_wal=wal) for age, wal in backups.items())
 
-    maintenance.prune(restic, Prune(keep_seconds=6.5 * DAY, backups=(*retained,)))
+    maintenance.prune(Mock(newest=restic), Prune(keep_seconds=6.5 * DAY, backups=(*retained,)))
 
     forgotten = restic.run.call_args_list[0].args[1:]
     assert [age for age in ends if str(age) not in forgotten] == kept

@@ -12,7 +12,7 @@ from haop.backup.config import Archive
 from haop.backup.files import jobs, restore, timer
 from haop.backup.files.choice import Choice
 from haop.backup.files.manifest import Manifest, Mount
-from haop.backup.files.protocol import Check, Prune, Take, Taken
+from haop.backup.files.protocol import Check, Inspect, Prune, SnapshotsLost, Take, Taken
 from haop.backup.files.records import Selection
 from haop.backup.files.status import StatusStore
 from haop.backup.files.task import Task
@@ -47,17 +47,18 @@ class Files:
         variables = {"OFFSITE_ENDPOINT": store.url, "OFFSITE_KEY_ID": KEY_ID, "OFFSITE_KEY": KEY}
         self.connect(f"s3://{BUCKET}/shop", variables, as_of)
 
-    def take(self):
+    def take(self, inspection=None):
         manifest = Manifest(project={}, project_name="", database="db", user=0, group=0, mounts=(self.mount,))
         job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=0)
+        job = replace(job, inspection=inspection or Inspect())
         return self.repository.run(job, Taken, print, read_only={self.mount.location: self.mount.path})
 
-    def restored(self):
+    def restored(self, choice=None):
         listing, site = restore.list_snapshots(self.repository, None, NO_PROGRESS), self.folder.with_name("new")
         newest = listing.snapshots[-1]
         manifest = listing.manifests[newest.id]
         places = restore.places(manifest, ComposeLocation(str(site), "new"))
-        restore.run(self.repository, Choice(newest), manifest, places, NO_PROGRESS)
+        restore.run(self.repository, choice or Choice(newest), manifest, places, NO_PROGRESS)
         return described(site / "data")
 
 
@@ -157,9 +158,58 @@ def test_sftp_store_needs_the_pinned_host_key(files, folder):
     with stores.sftp(folder, docker_bridge()) as server:
         files.connect(server.url, server.variables)
         assert not files.take().refuses_deletion
+        for pack in folder.rglob("haop-files/data/*/*"):
+            pack.unlink()
+        with pytest.raises(SnapshotsLost, match="data"):
+            files.take()
+        files.take(Inspect(is_loss_reported=True))
         assert files.restored() == described(files.folder)
 
         other = replace(files.repository.store, host_keys=(new_key(folder / "other"),))
         files.repository = replace(files.repository, store=other)
         with pytest.raises(HaopError, match="Host key verification failed"):
             files.take()
+
+
+def delete(store, part):
+    for name in store.contents(f"{BUCKET}/shop"):
+        if part in name:
+            store.bucket.Object(name).delete()
+
+
+@pytest.mark.parametrize(
+    ("part", "reason", "left"),
+    [
+        ("/keys/", "the key", 0),
+        ("/config", "the configuration", 0),
+        ("/data/", "data of", 1),
+        ("/haop-files/", "^restic's repository", 0),
+        ("/snapshots/", "the newest snapshot", 0),
+    ],
+)
+def test_lost_objects_are_reported_and_the_files_stored_again(files, store, part, reason, left):
+    previous = files.take().snapshot
+    delete(store, part)
+
+    with pytest.raises(SnapshotsLost, match=reason):
+        files.take(Inspect(previous))
+    files.take(Inspect(is_loss_reported=True))
+
+    assert files.restored() == described(files.folder)
+    assert len(restore.list_snapshots(files.repository, None, NO_PROGRESS).snapshots) == left + 1
+
+
+def test_what_is_left_of_an_earlier_repository_is_restored(files, store):
+    first, whole = files.take().snapshot, {*store.contents(f"{BUCKET}/shop")}
+    write(files.folder / "second", "text")
+    second = files.take(Inspect(first)).snapshot
+    for name in {*store.contents(f"{BUCKET}/shop")} - whole:
+        if "/data/" in name:
+            delete(store, name)
+    files.take(Inspect(second, is_loss_reported=True))
+    store.requests.clear()
+    files.take()
+    assert len(store.requests) <= 28  # see test_offsite_deleted.py
+
+    oldest, _, following, _ = restore.list_snapshots(files.repository, None, NO_PROGRESS).snapshots
+    assert files.restored(Choice(oldest, following=following, until=time.time())) == described(files.folder)

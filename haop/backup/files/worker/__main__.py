@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from haop.backup.files import protocol
-from haop.backup.files.worker import backend, listing, maintenance, restore, snapshot
+from haop.backup.files.worker import backend, listing, maintenance, repositories, restore, snapshot
+from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
 from haop.core.state.record import converted
 from haop.errors import HaopError
@@ -20,13 +21,14 @@ from haop.system.waiting import wait_until
 
 _IDLE_SECONDS = 60  # then the command that shares the container was killed
 _SURVEY_SECONDS = 60
-_READING: dict[type, Callable[[Restic, Any], object]] = {
+_READING: dict[type, Callable[[Repositories, Any], object]] = {
     protocol.ListSnapshots: listing.list_snapshots,
     protocol.ReadManifest: listing.read_manifest,
     protocol.Restore: restore.run,
     protocol.Check: maintenance.check,
 }
-_WRITING: dict[type, Callable[[Restic, Any], object]] = {
+_WRITING: dict[type, Callable[[Repositories, Any], object]] = {
+    protocol.Inspect: repositories.inspect,
     protocol.Take: snapshot.take,
     protocol.Prune: maintenance.prune,
     protocol.Repair: maintenance.repair,
@@ -45,13 +47,15 @@ def main() -> None:
             _survey(request["job"])
             return
         writes = getattr(protocol, request["kind"]) in _WRITING
-        restic = Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text))
+        found = Repositories(Restic(backend.connect(store, writes=writes), lambda text: _send(progress=text)))
         while True:
             kind = getattr(protocol, request["kind"])
-            _send(result=(_READING | _WRITING)[kind](restic, converted(request["job"], kind)))
+            _send(result=(_READING | _WRITING)[kind](found, converted(request["job"], kind)))
             if not request["is_shared"]:
                 return
             request = next(requests)
+    except protocol.SnapshotsLost as error:
+        _send(lost=error.message)
     except (HaopError, OSError) as error:
         _send(error=str(error))
 

@@ -10,20 +10,29 @@ from haop.backup.files.file_kinds import is_code
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.protocol import Restore
 from haop.backup.files.worker.inventory import SQLITE_JOURNALS
+from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import Restic
 
 _MOST_PATTERNS = 500  # for one folder: restic compares each pattern with each file
 _OF_DATABASE = re.compile(r"\.(aof|rdb|ibd|wt|ldb|sst)$|\.(db|sqlite3?)-(journal|wal|shm)$")
 
 
-def new_paths(restic: Restic, job: Restore, following: Manifest) -> list[str]:
+def new_paths(repositories: Repositories, job: Restore, following: Manifest) -> list[str]:
     """Return the new files of the following snapshot that are in data mounts, and neither code nor a database's."""
     assert job.following
-    changes = restic.run("diff", job.snapshot, job.following).of_type("change")
-    added = (each["path"] for each in changes if each["modifier"] == "+" and not each["path"].endswith("/"))
+    first, second = repositories.holding(job.snapshot), repositories.holding(job.following)
+    if first == second:
+        changes = first.run("diff", job.snapshot, job.following).of_type("change")
+        added = [each["path"] for each in changes if each["modifier"] == "+" and not each["path"].endswith("/")]
+    else:
+        added = sorted(_files(second, job.following) - _files(first, job.snapshot))
     databases = {*job.manifest.database_paths, *following.database_paths}
     databases |= {path + suffix for path in databases for suffix in SQLITE_JOURNALS}
     return [path for path in added if is_upload(path, job.manifest, databases)]
+
+
+def _files(restic: Restic, snapshot: str) -> set[str]:
+    return {each["path"] for each in restic.run("ls", snapshot).of_type("node") if each["type"] != "dir"}
 
 
 def is_upload(path: str, manifest: Manifest, databases: set[str]) -> bool:

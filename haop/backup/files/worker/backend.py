@@ -9,9 +9,11 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Self
 
 from haop.backup.files.protocol import BACKUPS, WORK, Store
 from haop.backup.files.worker import rest_server
+from haop.backup.files.worker.lister import BucketLister, Lister, LocalLister, SftpLister
 from haop.backup.layout import FILE_SNAPSHOTS, IDENTIFIER
 from haop.backup.sftp_address import SftpAddress
 from haop.errors import CommandFailed, HaopError
@@ -27,8 +29,15 @@ class Backend:
 
     options: tuple[str, ...]
     environment: Mapping[str, str] = field(repr=False)
+    lister: Lister
     folder: Path | None = None  # of a repository on this machine
     refuses_deletion: bool = False
+
+    def below(self, name: str) -> Self:
+        """Return the backend of the repository in a subfolder."""
+        environment = {**self.environment}
+        environment["RESTIC_REPOSITORY"] = f"{environment['RESTIC_REPOSITORY'].rstrip('/')}/{name}"
+        return replace(self, environment=environment, lister=self.lister.below(name))
 
 
 def connect(store: Store | None, *, writes: bool) -> Backend:
@@ -44,7 +53,8 @@ def _in_folder() -> Backend:
         raise HaopError("the folder for backups has no backups: is its disk mounted?")
     if folder.is_symlink():
         raise HaopError(f"{FILE_SNAPSHOTS} in the folder for backups is a symbolic link")
-    return Backend(("--insecure-no-password",), {"RESTIC_REPOSITORY": str(folder)}, folder=Path(BACKUPS))
+    environment = {"RESTIC_REPOSITORY": str(folder)}
+    return Backend(("--insecure-no-password",), environment, LocalLister(str(folder)), folder=Path(BACKUPS))
 
 
 def _in_store(store: Store, *, writes: bool) -> Backend:
@@ -53,11 +63,21 @@ def _in_store(store: Store, *, writes: bool) -> Backend:
     options += (f"--limit-upload={store.upload_kibibytes}",)
     remote = f"store:{store.path}/{FILE_SNAPSHOTS}/"
     if store.as_of and (address := rest_server.serve_earlier_versions(remote, _rclone_environment(store))):
-        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"})
+        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, _lister(store, environment))
+    lister = _lister(replace(store, as_of=""), environment)
     if writes and _refuses_deletion(remote, rclone := _rclone_environment(store)):
         address = rest_server.serve_without_locks(remote, rclone | {"RCLONE_BWLIMIT": f"{store.upload_kibibytes}k:off"})
-        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, refuses_deletion=True)
-    return Backend(options, environment)
+        return Backend((), environment | {"RESTIC_REPOSITORY": f"rest:{address}"}, lister, refuses_deletion=True)
+    return Backend(options, environment, lister)
+
+
+def _lister(store: Store, environment: Mapping[str, str]) -> Lister:
+    path = f"{store.path}/{FILE_SNAPSHOTS}"
+    if not (server := store.sftp):
+        return BucketLister(f"store:{path}", _rclone_environment(store))
+    # ssh takes the first value of an option, so -b does not turn the password off.
+    argv = ("sftp", "-F", "none", "-P", str(server.port), "-o", f"User={server.user}", *_ssh_options(store), "-b", "-")
+    return SftpLister(path, (*argv, server.host), environment)
 
 
 def _s3(store: Store) -> tuple[tuple[str, ...], dict[str, str]]:
@@ -74,21 +94,26 @@ def _sftp(store: Store, server: SftpAddress) -> tuple[tuple[str, ...], dict[str,
     _KNOWN_HOSTS.write_text("".join(f"{server.known_host} {key}\n" for key in store.host_keys), encoding="utf-8")
     state_file.replace(_KEY, f"{store.key}\n", mode=0o600, durable=False)
     state_file.replace(_ASKPASS, f"#!/bin/sh\nexec cat {_KEY}\n", mode=0o700, durable=False)
-    settings = (
-        f"UserKnownHostsFile={_KNOWN_HOSTS}",
-        "StrictHostKeyChecking=yes",
-        "UpdateHostKeys=no",
-        "ConnectTimeout=20",
-        "ServerAliveInterval=20",
-        *((f"IdentityFile={_KEY}", "BatchMode=yes") if _has_private_key(store) else ("NumberOfPasswordPrompts=1",)),
-    )
-    options = " ".join(f"-o {each}" for each in settings)
+    options = " ".join(_ssh_options(store))
     command = f"ssh -F none -l {server.user} -p {server.port} {options} {server.host} -s sftp"
     return (f"--option=sftp.command={command}",), {
         "RESTIC_REPOSITORY": f"sftp:{server.host}:{store.path}/{FILE_SNAPSHOTS}",
         "SSH_ASKPASS": str(_ASKPASS),
         "SSH_ASKPASS_REQUIRE": "force",
     }
+
+
+def _ssh_options(store: Store) -> list[str]:
+    by_key, by_password = (f"IdentityFile={_KEY}", "BatchMode=yes"), ("NumberOfPasswordPrompts=1", "BatchMode=no")
+    settings = (
+        f"UserKnownHostsFile={_KNOWN_HOSTS}",
+        "StrictHostKeyChecking=yes",
+        "UpdateHostKeys=no",
+        "ConnectTimeout=20",
+        "ServerAliveInterval=20",
+        *(by_key if _has_private_key(store) else by_password),
+    )
+    return [word for each in settings for word in ("-o", each)]
 
 
 def _has_private_key(store: Store) -> bool:

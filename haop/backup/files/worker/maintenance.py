@@ -6,15 +6,17 @@ from bisect import bisect
 from collections.abc import Sequence
 
 from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot
-from haop.backup.files.worker.restic import FAILED, Restic
+from haop.backup.files.worker.repositories import Repositories, forget_objects, opens
+from haop.backup.files.worker.restic import FAILED
 from haop.errors import HaopError
 
 _SAMPLE = "256M"
 _LONGEST_GAP_SECONDS = 2 * 24 * 3600  # between two backups, beyond the days that an adaptive schedule leaves out
 
 
-def prune(restic: Restic, job: Prune) -> int:
+def prune(repositories: Repositories, job: Prune) -> int:
     """Remove the expired snapshots and their data, and return their number."""
+    restic = repositories.newest
     if restic.backend.refuses_deletion or not (snapshots := restic.snapshots()):
         return 0
     backups = {each.id: each.ended for each in job.backups}
@@ -49,19 +51,23 @@ def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float
     return [each for each in snapshots if each.id not in needed]
 
 
-def check(restic: Restic, job: Check) -> str:
+def check(repositories: Repositories, job: Check) -> str:
     """Verify the structure, and read a sample of the data or all. Return the damage."""
-    output = restic.run("check", "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}", accepted=[FAILED])
+    data = "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}"
+    output = repositories.newest.run("check", data, accepted=[FAILED])
     if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
         raise HaopError(output.reason)
     return next(filter(None, output.errors), output.reason).partition("\n")[0][:200] if output.code else ""
 
 
-def repair(restic: Restic, job: Repair) -> bool:
-    """Run one step of restic's own procedure for a damaged repository."""
+def repair(repositories: Repositories, job: Repair) -> bool:
+    """Run one step of restic's own procedure for a damaged repository. False: it needs a new one instead."""
+    if not opens(restic := repositories.newest):
+        return False
     if restic.backend.refuses_deletion:
         raise HaopError("a store that refuses deletions cannot be repaired; choose a new prefix for it")
     if job.of_snapshots:
+        forget_objects()  # the snapshots get new IDs
         restic.run("repair", "snapshots", "--forget")
         return True
     restic.run("repair", "index")

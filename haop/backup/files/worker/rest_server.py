@@ -22,7 +22,7 @@ class _LockFilter(BaseHTTPRequestHandler):
 
     def _answer(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        is_lock = self.path.startswith("/locks/")
+        is_lock = "/locks/" in self.path
         body = b"[]" if is_lock and self.command == "GET" else b""
         self.send_response_only(HTTPStatus.OK if is_lock else HTTPStatus.TEMPORARY_REDIRECT)
         self.send_header("Location", f"http://{_LOOPBACK}:{_RCLONE_PORT}{self.path}")

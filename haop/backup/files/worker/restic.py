@@ -16,7 +16,7 @@ from haop.errors import CommandFailed, HaopError
 from haop.model.text import size
 from haop.system import programs
 
-FAILED, UNREAD_FILES, NO_REPOSITORY, _LOCKED = 1, 3, 10, 11  # exit codes
+FAILED, UNREAD_FILES, NO_REPOSITORY, _LOCKED, NO_KEY = 1, 3, 10, 11, 12  # exit codes
 # restic would go on for 15 minutes. Its pauses double, so one of 20 s comes after about half a minute.
 _LONG_RETRY = re.compile(r"returned error, retrying after (?:[2-5]\d(?:\.\d+)?s|\d+m[\d.]+s): (.*)")
 

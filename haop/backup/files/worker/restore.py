@@ -23,18 +23,21 @@ from haop.backup.files.worker import additions
 from haop.backup.files.worker.inventory import SQLITE_JOURNALS
 from haop.backup.files.worker.listing import read_manifest
 from haop.backup.files.worker.merging import is_folder, merge
-from haop.backup.files.worker.restic import Restic, literal
+from haop.backup.files.worker.repositories import Repositories
+from haop.backup.files.worker.restic import literal
 from haop.system import programs
 
 
-def run(restic: Restic, job: Restore) -> RestoredFiles:
+def run(repositories: Repositories, job: Restore) -> RestoredFiles:
     """Restore each placement, and flush the files to their disks."""
     result, uploads = RestoredFiles(), []
     if job.following:
-        uploads = additions.new_paths(restic, job, read_manifest(restic, ReadManifest(job.following)))
+        uploads = additions.new_paths(repositories, job, read_manifest(repositories, ReadManifest(job.following)))
     stagings = {Path(each.folder, STAGING) for each in job.placements}
     attempt = f"{job.snapshot[:8]}-{job.until if job.following else 0}"
-    mounts = [_MountRestore(restic, job, each, f"{attempt}/{number}") for number, each in enumerate(job.placements)]
+    mounts = [
+        _MountRestore(repositories, job, each, f"{attempt}/{number}") for number, each in enumerate(job.placements)
+    ]
     keeps_downloads = job.is_resumable
     try:
         for staging in stagings:
@@ -59,8 +62,8 @@ def _prepare_staging(staging: Path, attempt: str | None) -> None:
 
 
 class _MountRestore:
-    def __init__(self, restic: Restic, job: Restore, placement: Placement, subfolder: str) -> None:
-        self._restic, self._job, self._placement = restic, job, placement
+    def __init__(self, repositories: Repositories, job: Restore, placement: Placement, subfolder: str) -> None:
+        self._repositories, self._job, self._placement = repositories, job, placement
         self._staging, self._path = Path(placement.folder, STAGING, subfolder), PurePosixPath(placement.path)
         self._wanted = self._path / placement.only
 
@@ -116,7 +119,8 @@ class _MountRestore:
         """Restore from the folder above the mount, because restic gives its target no owner and no mode."""
         source, target = f"{snapshot}:{PurePosixPath(path).parent}", f"--target={self._staging / part}"
         options = ("--sparse", "--exclude-xattr=security.*", "--exclude-xattr=trusted.*")  # they need more rights
-        self._restic.run("restore", source, target, selection, *options, fills=self._staging)
+        restic = self._repositories.holding(snapshot)
+        restic.run("restore", source, target, selection, *options, fills=self._staging)
 
     def _install_sqlite_copies(self, pattern: str) -> None:
         """Put the consistent copy in place of each SQLite file that was in use; any other keeps its exact bytes."""

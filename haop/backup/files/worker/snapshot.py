@@ -17,6 +17,7 @@ from haop.backup.files.emptied import Contents
 from haop.backup.files.manifest import MANIFEST, ROOT, Manifest, outermost, sqlite_copy_path
 from haop.backup.files.protocol import REPLACES, STAGING, Take, Taken
 from haop.backup.files.worker import inventory, sqlite_copy
+from haop.backup.files.worker.repositories import Repositories, remember_objects
 from haop.backup.files.worker.restic import NO_REPOSITORY, UNREAD_FILES, Restic, literal
 from haop.errors import HaopError
 
@@ -24,8 +25,9 @@ _MOST_PROBLEMS, _MOST_UNREAD_FILES = 3, 100  # in the status, and in the manifes
 _MOST_ATTEMPTS = 3
 
 
-def take(restic: Restic, job: Take) -> Taken:
+def take(repositories: Repositories, job: Take) -> Taken:
     """Copy the SQLite files, write the manifest, and let restic store both with the mounts."""
+    restic = repositories.for_snapshot(job.inspection) if job.inspection else repositories.newest
     tops = [each.path for each in outermost(job.manifest.mounts)]
     skipped = {*job.skipped, *(f"{each}/{STAGING}" for each in tops)}
     patterns = (f"{glob.escape(top)}/{pattern}" for top, pattern in job.excluded)
@@ -52,6 +54,7 @@ def take(restic: Restic, job: Take) -> Taken:
         *(f"--exclude={literal(top)}/{pattern}" for top, pattern in job.excluded),
     )
     summary, unread = _store(restic, manifest, options, rereads=job.rereads)
+    remember_objects(restic)
     return Taken(
         snapshot=summary["snapshot_id"],
         files=summary["total_files_processed"] - len(copied) - 1,
