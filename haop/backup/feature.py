@@ -23,6 +23,7 @@ from haop.model.config.sections import image_layout
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.hint import Hint
+from haop.model.offsite_verdict import OffsiteVerdict
 from haop.model.restore_limits import UNKNOWN_LIMIT, RestoreLimits
 from haop.model.service import State
 from haop.model.status import ClusterStatus
@@ -38,6 +39,7 @@ _MAX_ARCHIVE_DELAY = timedelta(minutes=2)
 _MAX_BACKUP_AGE = timedelta(hours=26)  # a schedule has a time each day
 _MAX_OFFSITE_DELAY = timedelta(minutes=15)
 _CATCHING_UP = timedelta(hours=6)  # for the first backup and its upload, on a machine that takes the writes again
+_FIRST_LOOK = timedelta(minutes=15)  # there, for the offsite service to find that it lacks the other machine's WAL
 _SECOND_WRITER_WINDOW = timedelta(days=1)  # how long a second writer is reported after its last write
 _WITHOUT_STANDBY = "REINDEX a damaged index, or restore from before the damage (haop backup list)"
 _MIN_FREE_SHARE = 0.05  # the minimum share of free disk space
@@ -182,6 +184,16 @@ class BackupFeature(Feature):
         # Until the new store has been opened, the service may report the uploads to the former one.
         return replace(found, offsite=UNKNOWN_LIMIT) if recovery_file.is_of_another_store(cluster.project) else found
 
+    def offsite_verdict(
+        self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding], files_at: datetime | None
+    ) -> OffsiteVerdict | None:
+        """Return whether the store brings the cluster back. A service that has not answered is not asked again."""
+        if Offsite.name not in cluster.project.spec.sidecars:
+            return None
+        from haop.backup.store import evidence, verdict  # noqa: PLC0415 - see above
+
+        return verdict.judge(evidence.gather(cluster, status, findings, files_at), SYSTEM_CLOCK.now())
+
 
 def _with_repository_named(spec: ClusterSpec, name: str, finding: Finding) -> Finding:
     """Return the finding with its service and host named, if there are two repositories."""
@@ -232,6 +244,10 @@ def _findings(cluster: Cluster, status: ClusterStatus, name: str, archive: Archi
         service=name,
         has_standby=len(status.nodes) > 1,
     )
+    if name == Archive.name and Offsite.name in cluster.project.spec.sidecars:  # the store copies that repository
+        from haop.backup.store import findings  # noqa: PLC0415 - see above
+
+        yield from findings.assess(found, status.primary.server.lsn if status.primary else None, SYSTEM_CLOCK.now())
 
 
 FEATURE = BackupFeature()
@@ -244,6 +260,8 @@ def _without_stale_times(found: "Health", promoted_at: datetime) -> "Health":
     """
     if found.offsite_synced_at and found.offsite_synced_at < promoted_at:
         found = replace(found, offsite_synced_at=None)
+    if found.offsite_lacks_since and found.offsite_lacks_since < promoted_at + _FIRST_LOOK:
+        found = replace(found, offsite_lacks="", offsite_lacks_since=None)
     return replace(found, newest=None, is_cut_off=found.is_cut_off and bool(found.gaps))
 
 

@@ -47,6 +47,11 @@ _ENTRIES = {
     "offsite.aside": _Entry.HISTORY,  # files that were set aside here, and not yet in the store
     "offsite.going": _Entry.HISTORY,  # those of them that offsite.sh is working on
     "offsite.backups": _Entry.HISTORY,  # the newest backup in the store
+    "offsite.stored": _Entry.HISTORY,  # the objects that the store had at the last look (offsite_review.sh)
+    "offsite.entry": _Entry.HISTORY,  # the last entry that this cluster has written to the store's journal
+    "offsite.position": _Entry.HISTORY,  # the timeline and the LSN up to which the last upload has all WAL
+    "offsite.lacking": _Entry.HISTORY,  # the first object that a restore from the store would miss
+    "offsite.unmendable": _Entry.HISTORY,  # backups that the store cannot get whole; a full one has to follow
     "relatives": _Entry.EARLY,  # the system identifiers that upgrades have made of each other
     "former": _Entry.EARLY,  # the backups of previous versions, each in a repository of its own
     "lost+found": _Entry.EARLY,  # of a new disk

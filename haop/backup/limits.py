@@ -12,7 +12,7 @@ def restorable(reports: Sequence[Health], now: datetime, *, has_store: bool) -> 
     reports = [each for each in reports if not each.conflict]  # that repository is another cluster's
     return RestoreLimits(
         here=_latest(_here(each, now) for each in reports),
-        offsite=_latest(_offsite(each, now) for each in reports) if has_store else None,
+        offsite=_latest(of_store(each, now) for each in reports) if has_store else None,
     )
 
 
@@ -30,11 +30,13 @@ def _here(report: Health, now: datetime) -> RestoreLimit:
     return RestoreLimit(Reach.POINT_IN_TIME, until)
 
 
-def _offsite(report: Health, now: datetime) -> RestoreLimit:
+def of_store(report: Health, now: datetime) -> RestoreLimit:
     """Return the limit of the store, which has only WAL that the repository had at the last upload."""
     if not (report.offsite_backup and report.offsite_synced_at):
         return RestoreLimit(Reach.NOTHING)
-    if report.is_cut_off or any(gap.backup >= report.offsite_backup for gap in report.gaps):
+    if report.offsite_lacks.startswith("backups"):
+        return RestoreLimit(Reach.NOTHING)
+    if report.offsite_lacks or report.is_cut_off or any(gap.backup >= report.offsite_backup for gap in report.gaps):
         return RestoreLimit(Reach.GAP)
     if not (archived := _here(report, now).until) or report.offsite_synced_at > now:
         return UNKNOWN_LIMIT

@@ -212,6 +212,15 @@ class ArchiveGap:
         return cls(_parse_time(found_at), backup, None if commit == "-" else _parse_time(commit))
 
 
+@dataclass(frozen=True, slots=True)
+class DeletedObject:
+    """An object that haop has uploaded, and that a later listing of the offsite store has lacked."""
+
+    found_at: datetime
+    path: str  # within the lineage
+    is_lost: bool  # the repository has no whole copy either
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
     """The output of `backup.sh health`."""
@@ -229,6 +238,11 @@ class Health:
     offsite_backup: str = ""  # the newest backup in the offsite store
     offsite_error: str | None = None  # why a later offsite backup failed
     offsite_error_since: datetime | None = None
+    offsite_lacks: str = ""  # the first object that a restore of the store's newest backup would miss
+    offsite_lacks_since: datetime | None = None
+    offsite_deleted: DeletedObject | None = None  # the last that was found
+    has_sent_all_commits: bool = False  # the store has each commit of the archive; False also if that is unknown
+    first_unsent_commit: datetime | None = None
     test_error: str | None = None  # why the last restore test failed
     unsound_backup: str | None = None  # a test has found damaged data in it, and none has passed since
     held_backup: str = ""  # tests fail, so all WAL after this backup is kept
@@ -447,8 +461,6 @@ def parse_health(lines: Iterable[str]) -> Health:
                     values |= {"current": _parse_time(at), "received": (int(timeline), Lsn.parse(lsn))}
                 case ["current", at]:
                     values["current"] = _parse_time(at)
-                case [key, at] if key == _OFFSITE_SYNCED:
-                    values["offsite_synced_at"] = _parse_time(at)
                 case ["free", free, total]:
                     values |= {"free_bytes": int(free) * 1024, "free_share": int(free) / max(int(total), 1)}
                 case ["restorable", *backup]:
@@ -457,15 +469,34 @@ def parse_health(lines: Iterable[str]) -> Health:
                     values[_HEALTH_FLAGS[key]] = True
                 case ["gap", *words]:
                     values["gaps"] = (*values.get("gaps", ()), ArchiveGap.parse(" ".join(words)))
-                case [key, at, *words] if key == _OFFSITE_ERROR:
-                    values |= {"offsite_error": " ".join(words), "offsite_error_since": _parse_time(at)}
                 case [key, *words] if key in _HEALTH_TEXTS:
                     values[_HEALTH_TEXTS[key]] = " ".join(words)
                 case ["displaced", name]:
                     values["displaced"] = (*values.get("displaced", ()), name)
-                case [key, at, name] if key == _SECOND_WRITER:
-                    values["second_writer"] = _parse_time(at), name
+                case words:
+                    values |= _offsite_health(words)
     return Health(**values)
+
+
+def _offsite_health(words: Sequence[str]) -> dict[str, Any]:
+    """Return the fields of `Health` that a line about the offsite store has; none for any other line."""
+    fields: dict[str, Any] = {}
+    match words:
+        case [key, at] if key == _OFFSITE_SYNCED:
+            fields = {"offsite_synced_at": _parse_time(at)}
+        case [key, at, *error] if key == _OFFSITE_ERROR:
+            fields = {"offsite_error": " ".join(error), "offsite_error_since": _parse_time(at)}
+        case [key, at, name] if key == _SECOND_WRITER:
+            fields = {"second_writer": (_parse_time(at), name)}
+        case ["lacking", at, path]:
+            fields = {"offsite_lacks_since": _parse_time(at), "offsite_lacks": path}
+        case ["deleted", at, "again" | "lost" as fate, path]:
+            fields = {"offsite_deleted": DeletedObject(_parse_time(at), path, is_lost=fate == "lost")}
+        case ["unsent", "none"]:
+            fields = {"has_sent_all_commits": True}
+        case ["unsent", at]:
+            fields = {"first_unsent_commit": _parse_time(at)}
+    return fields
 
 
 def parse_backup(info: str) -> Backup:

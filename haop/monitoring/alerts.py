@@ -168,9 +168,12 @@ ALERTS = (
     Alert("HaopBackupTooOld", "warning", 0, "The newest backup is too old"),
     Alert("HaopFilesNotBackedUp", "warning", 15 * _MINUTE, "Files of the application have no recent backup"),
     Alert("HaopArchiveBehind", "critical", 2 * _MINUTE, "No WAL arrives in the archive"),
+    Alert("HaopOffsiteBehind", "critical", 0, "The offsite store lacks commits of five minutes ago"),
     OTHER,
     TEST,
     ARCHIVE_GAP,
+    Alert("HaopOffsiteObjectsDeleted", "warning", 0, "Objects were gone from the offsite store", is_notice=True),
+    Alert("HaopFileSnapshotsLost", "warning", 0, "Snapshots of the application's files are lost", is_notice=True),
     Alert("HaopServiceEdited", "info", 0, "An edit of the adopted service has not reached PostgreSQL", is_notice=True),
     Alert(
         "HaopSettingsAltered",

@@ -11,6 +11,7 @@ from haop.backup.config import Archive
 from haop.clients.postgres.stats import ServerStats
 from haop.model.config.spec import Durability
 from haop.model.health import sync_nodes
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.server import Role, Server
 from haop.model.status import Reachable
 from haop.monitoring.messages import TEST_ACTION
@@ -135,6 +136,17 @@ def _scheduled(snapshot: Snapshot) -> bool:
 def _file_backup(snapshot: Snapshot) -> Samples:
     if snapshot.slow and (at := snapshot.slow.assessment.files_backed_up_at):
         yield {}, _seconds(at)
+
+
+def _offsite(value: Callable[[OffsiteVerdict], float | None]) -> Callable[[Snapshot], Samples]:
+    return _one(
+        lambda snapshot: value(found) if snapshot.slow and (found := snapshot.slow.assessment.offsite) else None
+    )
+
+
+def _offsite_answers(snapshot: Snapshot) -> Samples:
+    if snapshot.slow and (verdict := snapshot.slow.assessment.offsite):
+        yield from (({"answer": str(each)}, float(each is verdict.answer)) for each in OffsiteAnswer)
 
 
 def _backups(value: str) -> Callable[[Snapshot], Samples]:
@@ -345,6 +357,24 @@ METRICS = (
     ),
     Metric("haop_archive_timestamp_seconds", "Time up to which all WAL is archived.", (), _backups("current")),
     Metric("haop_archive_free_bytes", "Free space on the disk of the archive.", (), _backups("free_bytes")),
+    Metric(
+        "haop_offsite_restorable",
+        "1 for the answer to whether the offsite store survives a lost machine: proved, not yet proved, or no.",
+        ("answer",),
+        _offsite_answers,
+    ),
+    Metric(
+        "haop_offsite_proved_timestamp_seconds",
+        "When a drill has restored the offsite store, while that proof counts.",
+        (),
+        _offsite(lambda verdict: _seconds(verdict.proved_at)),
+    ),
+    Metric(
+        "haop_offsite_lag_seconds",
+        "Age of the oldest commit that the offsite store may lack; 0 if it has all.",
+        (),
+        _offsite(lambda verdict: verdict.lag_seconds),
+    ),
     Metric(
         "haop_finding",
         "A problem that `haop status` shows; at most a minute old.",

@@ -203,7 +203,8 @@ class Snapshot:
         sidecars = self.slow.assessment.sidecars if self.slow else {}
         found = health(self.status, findings, follows=self.spec.follows)
         files_at = self.slow.assessment.files_backed_up_at if self.slow else None
-        return Assessment(self.status, findings, found, sidecars, self.contact, files_at)
+        offsite = self.slow.assessment.offsite if self.slow else None
+        return Assessment(self.status, findings, found, sidecars, self.contact, files_at, offsite=offsite)
 
     @property
     def is_complete(self) -> bool:

@@ -10,6 +10,16 @@ exit_unmounted() {  # haop knows this exit code
     exit 72
 }
 
+# For awk: parses hexadecimal digits.
+number_of='function number(digits,  at, value) {
+    for (at = 1; at <= length(digits); at++) value = value * 16 + index("123456789ABCDEF", substr(digits, at, 1))
+    return value
+}'
+
+# For awk: the position of an LSN.
+position_of="$number_of"'
+    function position(lsn,  half) { split(lsn, half, "/"); return number(half[1]) * 4294967296 + number(half[2]) }'
+
 # Prints a dot every five seconds: the caller takes a long silence for a hung Docker.
 start_keepalive() {
     while sleep 5 >/dev/null 2>&1 && script_is_running; do echo .; done >&2 &

@@ -1,14 +1,32 @@
 # --- Base backups, and the small files at the top of the repository.
 
 copy_backups() {  # the newest backup goes first, with its parents: until it has arrived, nothing may be restorable
+    if has_new_backup; then outdate_line; fi  # it builds on its parents, the WAL, and the files at the top
     refresh_listing backups && refresh_listing wal || return 1
     newest=$(newest_usable_backup)
     for id in $(parents_of "$newest"); do copy_backup parent || return 1; done
     for id in $newest; do copy_backup || return 1; done
     copy_old_wal && copy_abandoned_wal || return 1
     for id in $(local_backups); do copy_backup || return 1; done
+    review_line
     prune_store && write_status backups "$(newest_stored_backup)"
 }
+
+has_new_backup() {  # since the last call; starts no program
+    is_new=
+    for info in "$repository"/backups/[0-9]*.info; do
+        if [ -e "$info" ] && [ ! -e "$state/seen.${info##*/}" ]; then is_new=yes && : >"$state/seen.${info##*/}"; fi
+    done
+    if [ ! -e "$state/seen" ]; then is_new='' && : >"$state/seen"; fi  # choose_line has just listed the store
+    [ "$is_new" ]
+}
+
+find_incomplete_backups() {  # those whose .info is stored without all of their files
+    { backups_with_data; stored_files backups; } | awk '{ whole[$0] = 1 } sub(/[.]info$/, "") && !($0 in whole)' >"$state/incomplete"
+}
+
+is_incomplete() { [ -s "$state/incomplete" ] && grep -qxF "$id" "$state/incomplete"; }
+has_data() { backups_with_data | grep -qxF "$id"; }
 
 local_backups() {  # the newest first
     find "$repository/backups" -maxdepth 1 -name '*.info' | sed -nE 's|.*/([0-9]{8}T[0-9]{6}Z)[.]info$|\1|p' | sort -r
@@ -55,12 +73,13 @@ copy_backup() {  # with "parent": the backup is needed for a later one, also wit
             store_file "$state/mark" backups "$id.$mark" || return 1
         fi
     done
-    if [ -f "$folder.unusable" ] || grep -q "^${id}[.]info" "$state/stored.backups" || ! read_info "$id"; then return; fi
-    if [ ! -f "$state/uploaded.$id" ]; then
-        log_line LOG "copy backup $id"
-        if [ -f "$folder/PG_VERSION" ]; then upload_plain; else upload_folder "$folder" "${here}backups/$id" --max-depth 1; fi || return 1
-        : >"$state/uploaded.$id"
+    if grep -q "^${id}[.]info" "$state/stored.backups" && ! is_incomplete; then return; fi
+    if [ -f "$state/unsound.$id" ] || ! read_info "$id"; then return; fi
+    if [ ! -f "$state/uploaded.$id" ] || ! has_data; then
+        if ! is_sound; then give_up_backup; return; fi
+        upload_backup || return 1
     fi
+    if is_stored backups "$id.info"; then rm "$state/uploaded.$id"; return; fi
     if [ -z "${1:-}" ] && [ ! -f "$folder.left" ] && ! has_wal "$timeline" "$end" "$ended"; then
         touch "$state/awaits_wal"
         return
@@ -68,6 +87,38 @@ copy_backup() {  # with "parent": the backup is needed for a later one, also wit
     store_file "$folder.info" backups "$id.info" || return 1
     rm "$state/uploaded.$id"
     log_line LOG "copied backup $id"
+    review_line
+}
+
+is_sound() {  # the backup in the repository; only pg_verifybackup could tell that of a plain one
+    [ ! -f "$folder.unusable" ] || return 1
+    [ -f "$folder/PG_VERSION" ] || (cd "$folder" && cksum base.tar.* backup_manifest | cmp -s - checksums) 2>/dev/null
+}
+
+give_up_backup() {  # neither the store nor the repository has all of it
+    if [ ! -d "$folder" ]; then return; fi  # it has just expired
+    if has_data && [ ! -f "$folder/PG_VERSION" ]; then : >"$state/uploaded.$id"; return; fi  # only its .info is missing
+    if is_incomplete || grep -qs "^backups/$id" "$state/deleted"; then
+        report_lost "backups/$id" "$id"
+    elif [ -f "$folder.unusable" ]; then  # backup.sh knows, and the files may be repaired
+        return
+    else
+        log_line WARNING "backup $id differs from its checksums, and is not copied: a new full backup is needed"
+        request_full_backup "$id"
+    fi
+    stored_files backups | grep -xF "$id.info" | withdraw backups && find_incomplete_backups || return 1
+    : >"$state/unsound.$id"  # or it would be read and reported each minute
+}
+
+upload_backup() {
+    log_line LOG "copy backup $id"
+    if [ -f "$folder/PG_VERSION" ]; then upload_plain; else upload_folder "$folder" "${here}backups/$id" --max-depth 1; fi || return 1
+    : >"$state/uploaded.$id"
+    list_again backups || return 1
+    if ! has_data; then
+        echo "ERROR : the store does not list backup $id after its upload" >&2
+        return 1
+    fi
 }
 
 upload_plain() {  # an archive of an earlier attempt may be incomplete
@@ -94,6 +145,7 @@ has_arrived() {
 
 copy_metadata() {  # $state/metadata has the stored objects, to compare with
     refresh_listing . || return 1
+    if [ -f "$state/top.unchecked" ]; then store_writer && store_own_identifier && rm "$state/top.unchecked" || return 1; fi
     newest_revisions . | awk -v names="^($metadata)\$" '$1 ~ names { print $1, $2 }' >"$state/metadata.stored"
     if [ ! -d "$state/metadata" ]; then
         mkdir "$state/metadata"

@@ -6,12 +6,13 @@ copy_configuration() {
     if [ -e "$HAOP_SECRETS/configuration.json" ]; then cat "$HAOP_SECRETS/configuration.json"; else echo '{}'; fi >"$state/configuration" || return 1
     digest=$(sha256sum <"$state/configuration" | cut -c -16)
     if grep -qsxF "$here $digest" "$state/backups.configuration"; then return; fi
-    list_store --files-only "${here}configuration" >"$state/configurations" || return 1
-    newest=$(grep -E '^[0-9]{6}-[0-9a-f]{16}[.]json$' "$state/configurations" | sort | tail -n 1)
+    list_again configuration || return 1
+    newest=$(stored_files configuration | grep -E '^[0-9]{6}-[0-9a-f]{16}[.]json$' | sort | tail -n 1)
     if [ "${newest#*-}" != "$digest.json" ] && { [ "$newest" ] || [ -e "$HAOP_SECRETS/configuration.json" ]; }; then
         number=$(next_configuration_number "$newest")
-        upload "$state/configuration" "${here}configuration/$number-$digest.json" || return 1
+        store_file "$state/configuration" configuration "$number-$digest.json" || return 1
         log_line LOG 'copied the configuration'
+        review_line
     fi
     echo "$here $digest" >"$state/backups.configuration"
 }

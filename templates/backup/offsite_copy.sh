@@ -33,6 +33,7 @@ copy_changes() {
         return 1
     fi
     write_status copied "$copied_until" || true
+    if [ "$archived" != "$copied_position" ]; then write_status position "$archived" && copied_position=$archived; fi
     rm -f "$repository/offsite.failed-copy_wal"  # before format 10
     if [ -f "$state/awaits_wal" ]; then rm -f "$state/awaits_wal" "$state/paused.copy_backups"; fi
     if [ "$said" ]; then rm -f "$state"/paused.*; fi  # the store answers again
@@ -73,8 +74,8 @@ retry_delay() {  # a function, its failures in a row: prints seconds
     echo "$((delay << ($2 > 5 ? 5 : $2 - 1)))"
 }
 
-write_status() {  # a file suffix, a text: for `haop status`. Follows no symbolic link: the folder belongs to another user
-    new=$repository/.offsite-$1
+write_status() {  # a file suffix, a text, maybe another repository. Follows no symbolic link: the folder belongs to another user
+    new=${3:-$repository}/.offsite-$1
     rm -f "$new"
-    (umask 022 && set -C && printf '%s\n' "$2" >"$new") && mv -fT "$new" "$repository/offsite.$1"
+    (umask 022 && set -C && printf '%s\n' "$2" >"$new") && mv -fT "$new" "${3:-$repository}/offsite.$1"
 }

@@ -4,10 +4,10 @@ former_lines() {  # prints their names, also those of pruned histories
     cat "$repository"/former/*/offsite.line "$repository/offsite.expired" 2>/dev/null | cut -d ' ' -f 1 | tr -cd '0-9A-Za-z\n-'
 }
 
-copy_former() {  # uploads what the store lacks of each, once; and deletes the pruned ones
+copy_former() {  # uploads what the store lacks of each, once a day; and deletes the pruned ones
     if [ -L "$repository/former" ]; then return; fi
     for former in "$repository"/former/[0-9]*; do
-        if [ -L "$former" ] || [ ! -f "$former/system_identifier" ] || [ -f "$former/offsite.finished" ]; then continue; fi
+        if [ -L "$former" ] || [ ! -f "$former/system_identifier" ] || is_recent "$former/offsite.finished" 1440; then continue; fi
         (finish_line "$former") || return 1
     done
     prune_former

@@ -50,6 +50,7 @@ write_entry() {  # with a piece: its file, and the end of its name
     : >"$state/entry"
     upload "${1:-$state/entry}" "${here}journal/$batch/$(printf '%06d-%010d' "$((entries + 1))" "$(date +%s)")-$next-$role${2:-}" || return 1
     token=$next entries=$((entries + 1))
+    write_status entry "$line $batch $entries" || true
     touch "$state/announced"
 }
 

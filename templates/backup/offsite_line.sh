@@ -48,22 +48,29 @@ read_token() {  # sets found, the line's last token, if it has a journal; also b
     read -r batch entries _ found <<ENTRY
 $found
 ENTRY
-    # If entries were deleted, the next one ends the batch.
-    if [ "$(wc -l <"$state/journal")" -lt "${entries:-0}" ] && [ "$entries" -lt "$batch_size" ]; then entries=$((batch_size - 1)); fi
+    lacks_entries='' lacks_last_entry=''
+    # Another writer only adds entries. So a journal that ends before this cluster's last entry has lost its end.
+    if awk -v line="$line" -v batch="${batch:-0}" -v entries="${entries:-0}" '
+        $1 == line && ($2 > batch + 0 || ($2 == batch + 0 && $3 > entries + 0)) { is_later = 1 }
+        END { exit !is_later }' "$repository/offsite.entry" 2>/dev/null; then lacks_entries=yes lacks_last_entry=yes; fi
+    if [ "$batch" ] && [ "$entries" -lt "$batch_size" ] && { [ "$lacks_entries" ] || [ "$(wc -l <"$state/journal")" -lt "$entries" ]; }; then
+        lacks_entries=yes entries=$((batch_size - 1))  # the next entry ends the batch, and the next batch has the whole segment
+    fi
 }
 
 is_taken() {  # whether the line, with the token that was found there, is another cluster's
-    [ -f "$repository/offsite.restored" ] || { [ "$found" ] && [ "$found" != "$token" ] && [ "$found" != "$next" ]; }
+    [ -f "$repository/offsite.restored" ] || { [ "$found" ] && [ "$found" != "$token" ] && [ "$found" != "$next" ] && [ -z "$lacks_last_entry" ]; }
 }
 
 choose_line() {  # sets line, here, born and token
     write_status begun "$(date +%s)" || return 1  # makes backup.sh record the files that it prunes
-    require_own_store store_identifier || return 1
     read -r line born token next <<LINE
 $(sanitised_line 2>/dev/null <"$repository/offsite.line" || true)
 LINE
     use_line "${line:-original}"
-    born=${born:-0} entries=0 writer='' origin=begun
+    recall_line
+    require_own_store store_identifier || return 1
+    born=${born:-0} entries=0 writer='' origin=begun copied_position='' reached=''
     rm -f "$state"/listed.*
     refresh_listing . && read_token || return 1
     if is_stored . writer; then writer=$(read_object "${here}writer") || return 1; fi
@@ -72,26 +79,32 @@ LINE
     token=${found:--}
     if ! is_stored . writer; then
         token=${found:-$(random)}
-        echo "$line $born $(date +%s) $token $origin" >"$state/writer"
         # A lost answer must not make the top of the store look taken. A new line is recorded only once its origin is stored.
         if [ "$line" = original ]; then write_status line "$line $born $token $token" || return 1; fi
-        store_file "$state/writer" . writer && write_status line "$line $born $token $token" || return 1
+        store_writer && write_status line "$line $born $token $token" || return 1
     fi
     rm -f "$repository/offsite.restored"
-    write_entry || return 1
-    if ! is_stored . system_identifier; then store_file "$repository/system_identifier" . system_identifier || return 1; fi
+    if [ "$lacks_entries" ]; then report_deleted journal; fi
+    write_entry && store_own_identifier || return 1
     touch "$state/sound"
     find_first_needed
 }
+
+store_writer() {
+    is_stored . writer || { echo "$line $born $(date +%s) $token $origin" >"$state/writer" && store_file "$state/writer" . writer; }
+}
+
+store_own_identifier() { is_stored . system_identifier || store_file "$repository/system_identifier" . system_identifier; }
 
 begin_line() {
     if grep -qsx split "$repository/offsite.restored" ||
         { [ ! -f "$repository/offsite.restored" ] && [ "$token" ] && { is_taken || [ "$writer" = damaged ]; }; }; then origin='split'; fi
     # A former history that is copied late must not look newer than the present one.
-    born=$(grep -soE '^[0-9]{1,10}' "$repository/ended" | head -n 1) found='' batch=''
+    born=$(grep -soE '^[0-9]{1,10}' "$repository/ended" | head -n 1) found='' batch='' lacks_entries=''
     born=${born:-$(date +%s)}
     use_line "$(date -u -d "@$born" +%Y%m%dT%H%M%SZ)-$(random | cut -c -4)"
     log_line LOG "this cluster copies to a lineage of its own: $line"
+    forget_line
     read_listing .
 }
 
@@ -107,14 +120,21 @@ verify_line() {  # before uploads; fails if another cluster has written to the l
         return 1
     fi
     token=$found
+    if [ "$lacks_entries" ]; then
+        report_deleted journal
+        outdate_line
+        write_entry
+    fi
 }
 
 verify_content() {  # every three hours; a listing does not show that objects were overwritten
     if is_recent "$state/sound" 180; then return; fi
     writer=$(read_object "${here}writer") || return 1
-    if [ "${writer:-damaged}" = damaged ]; then
+    if [ -z "$writer" ]; then
+        outdate_listing .
+    elif [ "$writer" = damaged ]; then
         : >"$state/lost"
-        echo "ERROR : objects of the lineage $line were overwritten or deleted, and are copied again: is the store's key stolen?" >&2
+        echo "ERROR : objects of the lineage $line were overwritten, and are copied again: is the store's key stolen?" >&2
         return 1
     fi
     touch "$state/sound"

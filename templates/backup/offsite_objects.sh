@@ -1,7 +1,7 @@
 # --- No object is written twice. A file that has changed is stored as a revision, NAME~000001, and the highest one counts.
 # An empty revision withdraws a WAL file, or a mark of a backup.
 #
-# $state/stored.FOLDER lists the objects of a folder of the line ("wal", "backups", or "." for its top), as NAME SIZE.
+# $state/stored.FOLDER lists the objects of a folder of the line ("wal", "backups", "configuration", or "." for its top), as NAME SIZE.
 
 with_listing() {  # a command that changes the list of the folder in its first argument; two loops share that of wal/
     until mkdir "$state/lock.$2" 2>/dev/null; do sleep 0.1; done
@@ -12,22 +12,35 @@ with_listing() {  # a command that changes the list of the folder in its first a
 }
 
 refresh_listing() {  # a folder: lists it every six hours, and after an upload whose result is unknown
-    is_recent "$state/listed.$1" 360 || with_listing read_listing "$1"
+    is_recent "$state/listed.$1" 360 || list_again "$1"
 }
+
+list_again() { with_listing read_listing "$1" && review_line; }  # a folder
 
 read_listing() {
-    list_store --files-only --exclude "$unfinished_files" --format ps --separator ' ' "$here${1#.}" >"$state/listing.$1" &&
-        mv "$state/listing.$1" "$state/stored.$1" && touch "$state/listed.$1"
+    if [ "$1" = backups ]; then set -- "$1" --recursive; else set -- "$1" --max-depth=1; fi
+    # With a filter, rclone would send a request for the folder of each backup.
+    list_store "$2" --files-only --format ps --separator ' ' "$here${1#.}" >"$state/listing.$1" &&
+        sed -Ei "/$unfinished /d" "$state/listing.$1" || return 1
+    find_deleted "$1" "$state/listing.$1"
+    mv "$state/listing.$1" "$state/stored.$1" && rm -f "$state/known.$1" && touch "$state/listed.$1" "$state/unreviewed" || return 1
+    case $1 in
+        backups) find_incomplete_backups ;;
+        .) : >"$state/top.unchecked" && rm -f "$state/backups.configuration" "$state/abandoned" ;;  # these have no time of their own
+    esac
 }
 
-add_to_listing() { echo "$2 $3" >>"$state/stored.$1"; }  # a folder, an object, its size
+add_to_listing() { echo "$2 $3" >>"$state/stored.$1" && : >"$state/unreviewed"; }  # a folder, an object, its size
 outdate_listing() { rm -f "$state/listed.$1"; }
 
-newest_revisions() {  # a folder: prints the name of each file, the object that has it, and its size
-    sort "$state/stored.$1" | awk '{ name = $1; sub(/~.*/, "", name); found[name] = $0 } END { for (name in found) print name, found[name] }'
+newest_of_each() {  # reads a listing: prints the name of each file, the object that has it, and its size
+    sort | awk '{ name = $1; sub(/~.*/, "", name); found[name] = $0 } END { for (name in found) print name, found[name] }'
 }
 
-stored_files() { newest_revisions "$1" | awk '$3 > 0 || $1 == $2 { print $1 }'; }  # a folder; without the withdrawn files
+newest_revisions() { newest_of_each <"$state/stored.$1"; }  # a folder
+
+# Without the withdrawn files. Only the top of the line has files that may be empty.
+stored_files() { newest_revisions "$1" | awk -v folder="$1" '$3 > 0 || ($1 == $2 && folder == ".") { print $1 }'; }  # a folder
 is_stored() { stored_files "$1" | grep -qxF "$2"; }  # a folder, a name
 
 unused_name() {  # a folder, a name: prints the name, or its next revision; with leading zeros BusyBox would read octal

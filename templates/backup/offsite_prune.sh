@@ -1,7 +1,7 @@
 # --- Deletions. No restore depends on one, and none concerns an object younger than HAOP_KEEP. So emptying the repository
 # does not empty the store.
 
-refusal=$repository/offsite.undeletable  # also for the lines of former histories
+refusal=$main_repository/offsite.undeletable
 
 may_delete() { [ "$HAOP_KEEP" ] && [ "${HAOP_REHEARSAL:-}" != yes ] && ! is_recent "$refusal" 10080; }
 
@@ -49,7 +49,7 @@ delete_objects() (  # a folder of the store, the least age in seconds, a filter 
         if [ ! -f "$refusal" ]; then
             log_line WARNING 'the store refuses deletions: copying works, but expired backups and WAL stay there. the next attempt is in a week'
         fi
-        repository=${refusal%/*} write_status undeletable "$(date +%s)"
+        write_status undeletable "$(date +%s)" "$main_repository"
     else
         log_line WARNING "expired files stay in the store until tomorrow: $(rclone_error "$work/errors")"
     fi

@@ -2,8 +2,8 @@
 
 metadata='README.txt|segment_size|points|undone|drilled|tried|unsound|suspect|periodic|gaps|version|ended'  # at the top of each line
 # The end of the name of an unfinished upload by SFTP. Without --inplace, rclone since 1.63 appends .HASH.partial to a name;
-# SEGMENT.partial is PostgreSQL's. As a regular expression, and as a filter of rclone:
-unfinished='[.](part|[0-9a-z]+[.]partial)' unfinished_files='*.{part,*.partial}'
+# SEGMENT.partial is PostgreSQL's.
+unfinished='[.](part|[0-9a-z]+[.]partial)'
 
 connect() {
     if ! type rclone >/dev/null 2>&1; then refuse 'rclone is missing: install its package'; fi

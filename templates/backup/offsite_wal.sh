@@ -8,9 +8,13 @@ find_first_needed() {  # the start of the store's newest backup; without one, of
     if read_info "${newest:-$(newest_usable_backup)}"; then first_needed=$(segment_of "$timeline" "$start"); fi
 }
 
-segment_of() {  # timeline, LSN
+read_segment_size() {
     size=$(grep -soE '^[1-9][0-9]{6,9}' "$repository/segment_size" | head -n 1)
     size=${size:-16777216}
+}
+
+segment_of() {  # timeline, LSN
+    read_segment_size
     segment_name "$1" "$(position "$2")"
 }
 
@@ -25,17 +29,27 @@ without_stored() {  # prints the names of the input that the store does not have
 
 copy_wal() {
     copied_until=$(date +%s)
+    read_archived
     if ! { refresh_listing wal && find_new_wal && upload_new_wal; }; then
         rm -f "$state/announced" "$state/unchanged"  # the next attempt has to write, even if no WAL is new
         return 1
     fi
     echo "$segment $copied_until" >"$state/copied"
+    if [ "$last_here" != "$reached" ]; then reached=$last_here && echo "$reached" >"$state/reached" && : >"$state/unreviewed"; fi
+    review_line
+}
+
+read_archived() {  # sets archived: the timeline and the LSN up to which the repository has all of the primary's WAL
+    archived=
+    if [ -f "$repository/current" ] && [ ! -L "$repository/current" ]; then read -r _ archived <"$repository/current" || true; fi
+    case $archived in *[!0-9A-F/\ ]*) archived= ;; esac
 }
 
 find_new_wal() {  # sets segment, the partial one, and offset, of its new bytes; lists the other new files in $state/wal.due
     for _ in 1 2 3; do  # the segment may be completed meanwhile
         local_wal -size +0 >"$state/wal.here"
-        segment=$(grep -v history "$state/wal.here" | tail -n 1 | sed -n 's/[.]partial$//p') offset=''
+        last_here=$(grep -v history "$state/wal.here" | tail -n 1) offset=''
+        case $last_here in *.partial) segment=${last_here%.partial} ;; *) segment= ;; esac
         : >"$state/partial"
         if [ ! -f "$repository/wal/$segment.partial" ] && [ -f "$repository/wal/$segment.partial.gz" ]; then segment=''; fi
         if [ -z "$segment" ] || find_new_bytes "$repository/wal/$segment.partial" 2>/dev/null; then
@@ -62,18 +76,25 @@ list_due_wal() {
 
 upload_new_wal() {
     if [ -s "$state/wal.due" ] || [ -f "$repository/offsite.aside" ] || [ -f "$repository/offsite.going" ]; then
-        verify_line && write_entry && withdraw_lost_wal && find_new_wal || return 1
+        verify_line && write_entry && list_wal_within_budget && withdraw_lost_wal && find_new_wal || return 1
         left=$(wc -l <"$state/wal.due")
         while read -r name; do
             upload_wal "$name" "$state/wal.new" || return 1
             left=$((left - 1))
             if [ "$((left % 20))" -eq 19 ]; then write_status failed-copy_changes "$failing $left WAL files are left to copy"; fi
         done <"$state/wal.due"
-    elif [ -z "$offset" ] && is_recent "$state/announced" 60 && [ ! -f "$repository/offsite.restored" ]; then
+    elif [ -z "$offset" ] && is_recent "$state/announced" 60 && [ "$entries" -lt "$batch_size" ] && [ ! -f "$repository/offsite.restored" ]; then
         return
     fi
     verify_line && write_piece "$segment" "$offset" || return 1
     if [ -f "$state/sent.$segment" ]; then withdraw_partial "$segment"; fi
+}
+
+# A new segment builds on the earlier ones. A listing takes a request for each 1,000 objects, and gets ten requests an hour.
+list_wal_within_budget() {
+    if [ "$((copied_until / 3600))" != "${budget_hour:-}" ]; then budget_hour=$((copied_until / 3600)) budget=10; fi
+    if [ "$budget" -le 0 ]; then return; fi
+    list_again wal && budget=$((budget - 1 - $(wc -l <"$state/stored.wal") / 1000))
 }
 
 upload_wal() {  # a name without compression, a temporary file; the WAL may be compressed or moved to abandoned/ meanwhile

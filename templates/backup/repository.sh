@@ -12,16 +12,6 @@ wal=$repository/wal
 backups=$repository/backups
 received=$repository/received
 
-# For awk: parses hexadecimal digits.
-number_of='function number(digits,  at, value) {
-    for (at = 1; at <= length(digits); at++) value = value * 16 + index("123456789ABCDEF", substr(digits, at, 1))
-    return value
-}'
-
-# For awk: the position of an LSN.
-position_of="$number_of"'
-    function position(lsn,  half) { split(lsn, half, "/"); return number(half[1]) * 4294967296 + number(half[2]) }'
-
 # Replaces a file atomically with the input. If that fails, as on a full disk, the file stays as it was.
 write_file() {
     if cat >"${1%/*}/.new.$$" && sync "${1%/*}/.new.$$" && mv "${1%/*}/.new.$$" "$1"; then return; fi
@@ -177,6 +167,8 @@ health() {
     for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
     print_labelled copied "$repository/offsite.copied"
     print_labelled elsewhere "$repository/offsite.backups"
+    for name in lacking deleted; do print_labelled "$name" "$repository/offsite.$name"; done
+    print_unsent
     print_labelled rival "$repository/offsite.rival"
     set -- "$repository"/offsite.failed-*
     if [ -e "$1" ]; then cat "$@" 2>/dev/null | sort -n | head -n 1 | sed 's/^/uncopied /'; fi

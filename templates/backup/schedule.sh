@@ -92,6 +92,10 @@ run_schedule() {
     kind=$(due_backup)
     if [ "$kind" ]; then
         take_scheduled "$repository/scheduled"
+    elif [ "$HAOP_TIMES" ] && store_needs_full_backup && ! is_recent "$HAOP_SECRETS/replaced" 60; then  # a bad disk may damage each one
+        log_line LOG 'the offsite store cannot get the newest backup whole'
+        kind=full
+        take_scheduled "$HAOP_SECRETS/replaced"
     elif settings_need_backup; then
         log_line LOG 'the newest backup lacks the present settings'
         kind=changes

@@ -91,7 +91,8 @@ can_be_parent() {  # ID
     read -r last _ parent_timeline _ <<LAST
 $(list_backups | tail -n 1)
 LAST
-    [ "$last" = "$1" ] && ! printf '%s\n' "$history" | awk -v first="$parent_timeline" '$1 >= first + 0' | grep -q 'haop restore '
+    [ "$last" = "$1" ] && ! store_needs_full_backup || return 1
+    ! printf '%s\n' "$history" | awk -v first="$parent_timeline" '$1 >= first + 0' | grep -q 'haop restore '
 }
 
 incremental_backup() {

@@ -31,6 +31,7 @@ from tests.backup.support import (
     archived,
     await_archived,
     cleaned_up,
+    flip_byte,
     record_of,
     repository,
     restored_rows,
@@ -341,3 +342,36 @@ def test_offsite_deletes_only_pruned_files(shop: Cluster, store: Store, haop: Ha
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     sync_offsite(cluster)
     assert store.contents(store_path(cluster)).keys() >= before
+
+
+def test_status_follows_the_store_through_commits_and_a_lost_backup(shop, store, haop):
+    def verdict():
+        await_archived(shop)
+        BackupService.of(shop).read()  # the service confirms the primary's position
+        return status.observe(shop).offsite
+
+    start_offsite(haop, shop)
+    verdict()
+    first = sync_offsite(shop).offsite_backup
+    assert verdict().answer == "not yet proved"
+    shop.runtime.stop("offsite")
+    support.sql(shop, support.primary_of(shop), "CHECKPOINT")
+    assert verdict().lag_seconds == 0, "a checkpoint is no commit"
+    before = time_between_commits()
+    write(shop, 11, 11)
+    assert 0 < verdict().lag_seconds <= (time_between_commits() - before).total_seconds()
+
+    # The base backup is the largest object of its depth, and the repository's copy is damaged, too.
+    prefix = store_path(shop).removeprefix(f"{BUCKET}/")
+    backups = (each for each in store.bucket.objects.filter(Prefix=f"{prefix}/") if each.key.count("/") == 3)
+    max(backups, key=lambda each: each.size).delete()
+    flip_byte(next(repository(shop).glob(f"backups/{first}/base.tar.*")), 100)
+    shop.runtime.start(shop.services()["offsite"])
+    wait_until((repository(shop) / "offsite.unmendable").exists, deadline=120, waiting_for="the loss")
+    found = json.loads(haop("-C", str(shop.project.root), "status", "--json").out)
+    assert (found["offsite"]["answer"], found["restorable"]["offsite"]["until"]) == ("no", None)
+    assert any(f"backups/{first} is lost" in each["message"] for each in found["findings"])
+
+    assert backup.take(shop, support.Quiet(), full=False).parent is None
+    sync_offsite(shop)
+    assert verdict().answer == "not yet proved"

@@ -65,11 +65,13 @@ class Machine:
         (path := (self.home / name).resolve()).parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.encode() if isinstance(content, str) else content.ljust(SIZE, b"\0"))
 
-    def back_up(self, name, number):
+    def back_up(self, name, number, parent="-"):
         self.put(f"wal/{segment(number)}", wal(100))
-        for file in ("base.tar.gz", "backup_manifest", "checksums"):
+        for file in (files := ("base.tar.gz", "backup_manifest")):
             self.put(f"backups/{name}/{file}", "data")
-        self.put(f"backups/{name}.info", f"{name} - 1 0/{number}00028 0/{number}00060 1 1767225600.5\n")
+        sums = subprocess.check_output(("cksum", *files), cwd=self.home / "backups" / name, text=True)
+        self.put(f"backups/{name}/checksums", sums)
+        self.put(f"backups/{name}.info", f"{name} {parent} 1 0/{number}00028 0/{number}00060 1 1767225600.5\n")
 
     def start(self, steps="copy_changes && copy_backups"):
         shutil.rmtree(self.folder / "state", ignore_errors=True)

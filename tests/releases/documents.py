@@ -63,6 +63,7 @@ from haop.errors import NoPrimary
 from haop.model.application_report import FilesReport, FileSyncStatus
 from haop.model.config.container import ContainerSpec
 from haop.model.finding import Finding, Severity
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.restore_limits import Reach, RestoreLimit, RestoreLimits
 from haop.model.service import ServiceState, State
 from haop.restore.drill.records import OffsiteReport
@@ -87,6 +88,7 @@ SPEC, _OBSERVED = test_widths.status()
 SEEN = replace(_OBSERVED, findings=(FINDING,))
 CLUSTER = Mock(project=SimpleNamespace(spec=SPEC, root=ROOT))
 STORE = StoreResult(url="s3://backups/shop", recovery_file=ROOT / "recovery.txt", has_backup=True)
+VERDICT = OffsiteVerdict(answer=OffsiteAnswer.PROVED, proved_at=NOW, lag_seconds=0)
 LIMITS = RestoreLimits(RestoreLimit(Reach.POINT_IN_TIME, NOW), RestoreLimit(Reach.NOTHING))
 SPACE = Estimate(database_bytes=1, month_bytes=2, year_bytes=3, has_store=True)
 STORE_PLAN = Mock(access=Mock(url=STORE.url), space=SPACE, database_bytes=1, file_bytes=0)
@@ -144,7 +146,11 @@ def _protect() -> Documents:
         secrets=None,
     )
     seen = replace(
-        SEEN, sidecars={"backup": ServiceState(state=State.RUNNING)}, files_backed_up_at=NOW, restorable=LIMITS
+        SEEN,
+        sidecars={"backup": ServiceState(state=State.RUNNING)},
+        files_backed_up_at=NOW,
+        restorable=LIMITS,
+        offsite=VERDICT,
     )
     yield "protect --dry-run", with_plan(protect.plan(plan, Protection(), SPACE, is_last=True), STORE_PLAN)
     yield "protect", with_result(protect.protected(Mock(project=SimpleNamespace(spec=spec)), seen), STORE)

@@ -20,6 +20,7 @@ from haop.diagnostics.inventory.survey import Inventory
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health
 from haop.model.hint import Hint
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.restore_limits import Reach, RestoreLimit, RestoreLimits
 from tests import support, terminal
 from tests.unit.protect.test_conversion import CONTAINER
@@ -35,6 +36,7 @@ WIDEST = ProjectSummary(
     error=None,
     health=Health.TWO_PRIMARIES,
     restorable=RestoreLimits(LATE, LATE),
+    offsite=OffsiteVerdict(answer=OffsiteAnswer.PROVED, proved_at=NOW, lag_seconds=0),
     findings=(Finding(code="two-primaries", severity=Severity.ERROR, message="two", hint=Hint("haop up", "up")),),
 )
 INVENTORY = Inventory(
@@ -56,6 +58,7 @@ def test_widest_cells_and_a_long_folder_fit_one_line_of_80_columns(monkeypatch):
     rows = [" ".join(line.split()) for line in lines]
     assert ".../bookshop/shop-ha protected two primaries 59 min ago 59 min ago yes" in rows
     assert "(wiki-ha) unknown unknown unknown unknown –" in rows
+    assert f"shop-ha: restores from the store: proved on {NOW.astimezone():%F}" in rows
 
 
 @pytest.mark.parametrize(("health", "code"), [(Health.HEALTHY, 0), (Health.DEGRADED, 3), (None, 3)])

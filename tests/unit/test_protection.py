@@ -1,5 +1,6 @@
 """The five answers with which `haop doctor` begins."""
 
+import re
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -18,6 +19,7 @@ from haop.diagnostics.doctor.gather_files import unsynced_names
 from haop.diagnostics.doctor.protection import answers
 from haop.model.config.sections import GuardSpec
 from haop.model.finding import Gap
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from tests.unit.test_doctor import container, healthy_facts, spec, status_finding
 
 DRILLED = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -27,7 +29,13 @@ ALL = {"crashed_server", "reboot", "dropped_table", "lost_machine", "message"}
 
 
 def protected():
-    return replace(spec(sidecars=SIDECARS)(healthy_facts("compose")), protection=WORKING)
+    facts = replace(spec(sidecars=SIDECARS)(healthy_facts("compose")), protection=WORKING)
+    return store(OffsiteAnswer.NOT_YET_PROVED, next_step="haop drill restore --offsite")(facts)
+
+
+def store(answer, **values):
+    verdict = answer and OffsiteVerdict(answer=answer, **values)
+    return lambda facts: replace(facts, assessment=replace(facts.assessment, offsite=verdict))
 
 
 def without_nodes(facts):
@@ -50,12 +58,11 @@ def seen(**values):
         (container("db2", running=False), {"reboot"}),
         (seen(boot=("nothing starts the guard", "haop guard install")), {"reboot"}),
         (spec(sidecars={}), {"dropped_table", "lost_machine"}),
-        (seen(backups=Health(restorable=False)), {"dropped_table", "lost_machine"}),
-        (seen(backups=Gap("no answer")), {"dropped_table", "lost_machine"}),
-        (status_finding("backup-behind", "backup"), {"dropped_table", "lost_machine"}),
+        (seen(backups=Health(restorable=False)), {"dropped_table"}),
+        (seen(backups=Gap("no answer")), {"dropped_table"}),
+        (status_finding("backup-behind", "backup"), {"dropped_table"}),
         (spec(sidecars={"backup": SIDECARS["backup"]}), {"lost_machine"}),
-        (seen(backups=Health(offsite_error="denied")), {"lost_machine"}),
-        (seen(is_recovery_file_outdated=True), {"lost_machine"}),
+        (store(OffsiteAnswer.NO, why="denied", next_step="haop up"), {"lost_machine"}),  # see test_offsite_verdict.py
         (seen(notifier=("the guard does not run", "haop up")), {"message"}),
         (without_nodes, ALL),
     ],
@@ -66,11 +73,38 @@ def test_an_answer_is_no_with_a_next_step_unless_its_protection_was_seen_to_work
     assert all(answer.why and answer.next_step for answer in found)
 
 
+@pytest.mark.parametrize(
+    ("change", "shown", "document"),
+    [
+        (
+            store(OffsiteAnswer.PROVED, proved_at=DRILLED),
+            "yes  .*proved on 2026-0",
+            (True, "proved", DRILLED.isoformat()),
+        ),
+        (lambda facts: facts, "not yet proved  .*drill restore --offsite", (True, "not yet proved", None)),
+        (store(OffsiteAnswer.NO, why="no backup", next_step="wait"), "no   no backup", (False, "no", None)),
+    ],
+)
+@pytest.mark.parametrize(("runtime", "key"), [("compose", "lost_machine"), ("hosts", "offsite_store")])
+def test_only_a_proof_of_the_store_says_yes(change, shown, document, runtime, key):
+    facts = healthy_facts(runtime)
+    nodes = tuple(replace(node, host=node.name) for node in facts.spec.nodes) if facts.spec.hosts else facts.spec.nodes
+    facts = spec(sidecars=SIDECARS, nodes=nodes)(facts)
+    examination = judge(
+        change(replace(facts, assessment=replace(facts.assessment, offsite=protected().assessment.offsite)))
+    )
+    answer = doctor.document(examination, ())["protection"][key]
+    assert (answer["protected"], answer["answer"], answer["proved_at"]) == document
+    lines = (str(each) for each in doctor.report(examination).renderables)
+    assert any(re.search(f"(lost machine|the store): +{shown}", each) for each in lines)
+
+
 def test_a_yes_has_the_date_of_its_drill_or_names_the_drill():
     document = doctor.document(judge(protected()), ())["protection"]
     assert document.keys() == ALL
     assert document["crashed_server"] == {
         "protected": True,
+        "answer": "proved",
         "why": None,
         "next": None,
         "proved_at": DRILLED.isoformat(),

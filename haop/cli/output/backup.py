@@ -9,6 +9,7 @@ from rich.table import Table
 from haop.backup.files.records import Status
 from haop.backup.previous_version import copy_command
 from haop.backup.repository import Backup, Lineage, Repository, local_time
+from haop.backup.store.findings import lacking
 from haop.cli.output import Part, Result, styled
 from haop.model.text import elapsed, size
 
@@ -154,3 +155,5 @@ def _remarks(repository: Repository) -> Iterator[Part]:
             f"backups until {repository.health.offsite_backup}" if repository.health.offsite_backup else "no backup yet"
         )
         yield f"in the offsite store: {newest}, WAL until {local_time(copied)}"
+        if repository.health.offsite_backup and repository.health.offsite_lacks:
+            yield f"but {lacking(repository.health)}"

@@ -9,7 +9,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from haop.cli.output import Result, styled, verbatim
-from haop.cli.output.status import STYLES, findings_document
+from haop.cli.output.status import STYLES, findings_document, verdict_document
 from haop.diagnostics.doctor import protection
 from haop.diagnostics.doctor.check import CheckOutcome, Diagnosis
 from haop.diagnostics.doctor.examination import Examination, FixResult
@@ -63,6 +63,7 @@ def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, A
         "cluster": examination.facts.spec.name,
         "health": str(examination.health) if examination.health else None,
         "protection": {each.key: _answer_document(each) for each in protection.answers(examination.facts)},
+        "offsite": None if isinstance(assessment, Gap) else verdict_document(assessment.offsite),
         "errors": examination.count(Severity.ERROR),
         "warnings": examination.count(Severity.WARNING),
         "passed": len(examination.ended(CheckOutcome.PASSED)),
@@ -77,6 +78,8 @@ def document(examination: Examination, done: Sequence[FixResult]) -> dict[str, A
 def _answer(answer: protection.Answer) -> Text:
     if not answer.is_protected:
         verdict, rest = ("no ", "bold red"), f"{answer.why}; next: {answer.next_step}"
+    elif answer.needs_proof and not answer.proved_at:
+        verdict, rest = ("not yet proved", "bold yellow"), f"{answer.why}; next: {answer.next_step}"
     else:
         proof = (
             f"proved on {answer.proved_at.astimezone():%Y-%m-%d}"
@@ -90,6 +93,7 @@ def _answer(answer: protection.Answer) -> Text:
 def _answer_document(answer: protection.Answer) -> dict[str, Any]:
     return {
         "protected": answer.is_protected,
+        "answer": "no" if not answer.is_protected else "proved" if answer.proved_at else "not yet proved",
         "why": answer.why,
         "next": answer.next_step,
         "proved_at": answer.proved_at.isoformat(timespec="seconds") if answer.proved_at else None,

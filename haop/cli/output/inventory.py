@@ -12,13 +12,14 @@ from rich.text import Text
 
 from haop.cli.output import Part, Result, styled
 from haop.cli.output.fitted_table import Column, FittedTable
-from haop.cli.output.status import findings_document, restorable_document
+from haop.cli.output.status import findings_document, restorable_document, verdict_document, verdict_text
 from haop.diagnostics.inventory.containers import UnprotectedContainer
 from haop.diagnostics.inventory.problem import Problem
 from haop.diagnostics.inventory.projects import ProjectSummary, Step
 from haop.diagnostics.inventory.survey import Inventory
 from haop.model.finding import Severity
 from haop.model.health import Health
+from haop.model.offsite_verdict import OffsiteAnswer
 from haop.model.restore_limits import Reach, RestoreLimit
 from haop.model.text import elapsed, one_line
 
@@ -50,6 +51,7 @@ def _project_document(project: ProjectSummary) -> dict[str, Any]:
         "health": str(project.health or _UNKNOWN),
         "stopped": project.is_stopped,
         "restorable": restorable_document(project.restorable),
+        "offsite": verdict_document(project.offsite),
         "needs_up": project.needs_up,
         "problems": [asdict(each) for each in (project.folder_problem, project.error) if each],
         "findings": findings_document(project.findings),
@@ -63,6 +65,8 @@ def _parts(inventory: Inventory) -> Iterator[Part]:
         yield "you have no project of haop on this machine"
     for project in inventory.projects:
         yield from (styled(_remark(project.name, each)) for each in _problems(project))
+        if project.offsite:
+            yield styled(Text.assemble((f"{one_line(project.name)}: ", "bold"), verdict_text(project.offsite)))
     if any(each.needs_up for each in inventory.projects):
         yield "to bring a project up to this version of haop: haop -C FOLDER up"
     if names := inventory.of_other_users:
@@ -110,6 +114,8 @@ def _cells(project: ProjectSummary, now: datetime) -> tuple[Text, ...]:
     health = "stopped" if project.is_stopped else project.health or _UNKNOWN
     if limits := project.restorable:
         here, offsite = _age(limits.here, now), _age(limits.offsite, now)
+        if project.offsite and project.offsite.answer is OffsiteAnswer.NO:  # a line below the table has the reason
+            offsite = Text("no", "red")
     elif project.step is Step.FOLLOWER:  # its source takes the backups
         here = offsite = Text("–")
     else:

@@ -19,6 +19,7 @@ from haop.model.config.sidecar import LINK
 from haop.model.config.spec import ClusterSpec
 from haop.model.finding import Finding, Severity
 from haop.model.health import Health, short_image
+from haop.model.offsite_verdict import OffsiteAnswer, OffsiteVerdict
 from haop.model.restore_limits import UNKNOWN_LIMIT, Reach, RestoreLimit, RestoreLimits
 from haop.model.server import Role, format_version
 from haop.model.service import ServiceState, State
@@ -27,6 +28,7 @@ from haop.model.text import elapsed, elapsed_seconds, one_line, seconds, size
 
 STYLES = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "cyan"}
 HEALTH_STYLES = {Health.HEALTHY: "bold green", Health.DEGRADED: "bold yellow"}
+_ANSWER_STYLES = {OffsiteAnswer.PROVED: "green", OffsiteAnswer.NOT_YET_PROVED: "yellow", OffsiteAnswer.NO: "red"}
 NODE_COLOURS = (
     "cyan",
     "magenta",
@@ -86,7 +88,8 @@ def status_document(spec: ClusterSpec, assessment: Assessment) -> dict[str, Any]
         ],
         "nodes": [_node_document(spec, assessment, node) for node in observed.nodes],
         **({"container": asdict(spec.container)} if spec.container else {}),
-        **({"restorable": restorable_document(assessment.restorable)} if spec.container else {}),
+        **({"restorable": restorable_document(assessment.restorable)} if spec.container or assessment.offsite else {}),
+        **({"offsite": verdict_document(assessment.offsite)} if assessment.offsite else {}),
         **({"follow": _contact_document(assessment.contact)} if assessment.contact else {}),
         **({"files_backed_up_at": at.isoformat()} if (at := assessment.files_backed_up_at) else {}),
         "findings": findings_document(assessment.findings),
@@ -102,11 +105,44 @@ def restorable_document(restorable: RestoreLimits | None) -> dict[str, Any] | No
     return {"here": document(restorable.here), "offsite": document(restorable.offsite)} if restorable else None
 
 
+def verdict_document(verdict: OffsiteVerdict | None) -> dict[str, Any] | None:
+    """Return whether the offsite store survives a lost machine as JSON, the same in status, list and doctor."""
+    if not verdict:
+        return None
+    return {
+        "answer": str(verdict.answer),
+        "proved_at": verdict.proved_at and verdict.proved_at.isoformat(timespec="seconds"),
+        "why": verdict.why,
+        "next": verdict.next_step,
+        "lag_seconds": verdict.lag_seconds,
+    }
+
+
+def verdict_text(verdict: OffsiteVerdict) -> Text:
+    """Return the answer with its date, its reason, or else the step that would prove it."""
+    rest = (
+        f" on {verdict.proved_at.astimezone():%Y-%m-%d}"
+        if verdict.proved_at
+        else f"; {verdict.why or verdict.next_step}"
+    )
+    return Text.assemble("restores from the store: ", (verdict.answer, _ANSWER_STYLES[verdict.answer]), one_line(rest))
+
+
+def _offsite_lines(verdict: OffsiteVerdict | None) -> Iterator[Text]:
+    if not verdict:
+        return
+    yield verdict_text(verdict)
+    if verdict.lag_seconds is not None:
+        lag = f"is {elapsed_seconds(verdict.lag_seconds)} behind" if verdict.lag_seconds else "has"
+        yield Text(f"the store {lag} the newest commit")
+
+
 def _cluster_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[RenderableType]:
     yield _cluster_line(spec, assessment)
     yield _nodes(spec, assessment)
     yield from _other_machine(assessment.contact)
     yield from _sidecars(spec, assessment)
+    yield from _offsite_lines(assessment.offsite)
 
 
 def _protection_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[Text]:
@@ -120,6 +156,7 @@ def _protection_lines(spec: ClusterSpec, assessment: Assessment) -> Iterator[Tex
         "files": Text(_files(spec, assessment)),
     }
     yield from (Text.assemble(f"  {place:15} ", text) for place, text in rows.items())
+    yield from _offsite_lines(assessment.offsite)
     yield _cluster_line(spec, assessment)
     yield _container_line(spec, assessment)
     services = assessment.sidecars

@@ -16,6 +16,7 @@ from haop.core.state.records.replacement import Replacement, Task
 from haop.features import OF_ANY_SERVER, feature_modules
 from haop.model.config.deployment import Deployment
 from haop.model.finding import Finding
+from haop.model.offsite_verdict import OffsiteVerdict
 from haop.model.restore_limits import RestoreLimits
 from haop.model.status import ClusterStatus
 from haop.system.progress import Progress
@@ -137,6 +138,12 @@ class Feature:
 
     def restorable(self, cluster: Cluster) -> RestoreLimits | None:
         """Return up to when the database can be restored, from the answers that `findings` has got."""
+        return None
+
+    def offsite_verdict(
+        self, cluster: Cluster, status: ClusterStatus, findings: Sequence[Finding], files_at: datetime | None
+    ) -> OffsiteVerdict | None:
+        """Return whether the offsite store brings the cluster back, given all findings and the files' newest backup."""
         return None
 
     def files_backed_up_at(self, cluster: Cluster) -> datetime | None:

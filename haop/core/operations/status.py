@@ -34,6 +34,7 @@ from haop.model.catalogue import inhibition
 from haop.model.docker_resource import DockerResource
 from haop.model.finding import Finding, Severity, not_examined
 from haop.model.health import Health, assess, assess_containers, health
+from haop.model.offsite_verdict import OffsiteVerdict
 from haop.model.restore_limits import RestoreLimits
 from haop.model.service import ServiceState, State
 from haop.model.status import ClusterStatus
@@ -56,6 +57,7 @@ class Assessment:
     contact: Contact | None = None  # with the other machine
     files_backed_up_at: datetime | None = None
     restorable: RestoreLimits | None = None  # None: there are no backups
+    offsite: OffsiteVerdict | None = None  # None: there is no offsite store
     # Of a command that has replaced the data:
     warnings: tuple[str, ...] = ()
     refused_writes: tuple[Finding, ...] = ()  # also among the findings
@@ -165,8 +167,9 @@ def _assess(cluster: Cluster, status: ClusterStatus, runtime_problem: str | None
     with suppress(HaopError, OSError):  # a finding says that the feature was not examined
         files_at = next(filter(None, (each.files_backed_up_at(cluster) for each in hooks)), None)
     restorable = next(filter(None, (each.restorable(cluster) for each in hooks)), None)
+    offsite = next(filter(None, (each.offsite_verdict(cluster, status, findings, files_at) for each in hooks)), None)
     overall = health(status, findings, follows=spec.follows)
-    return Assessment(status, findings, overall, sidecars, contact, files_at, restorable)
+    return Assessment(status, findings, overall, sidecars, contact, files_at, restorable, offsite)
 
 
 def _feature_findings(cluster: Cluster, status: ClusterStatus, hooks: Collection[Feature]) -> list[Finding]:

@@ -6,7 +6,6 @@ from haop.backup import commands as backups
 from haop.backup.config import Archive
 from haop.backup.repository import Health
 from haop.backup.service import BackupService
-from haop.backup.store import recovery_file
 from haop.core.cluster import Cluster
 from haop.core.project import CONFIG, ENV, Project
 from haop.core.state.records import pairing
@@ -33,7 +32,6 @@ def examine(project: Project, cluster: Cluster) -> ProtectionFacts:
         boot=_boot(project),
         backups=_backups(cluster),
         daily_full_backup_bytes=_daily_full_backup_bytes(cluster),
-        is_recovery_file_outdated=recovery_file.is_outdated(project),
         notifier=_notifier(cluster),
         pairing=own,
         uncopied_files=gather_files.gather_unsynced(project),

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import TypeAlias
 
 from haop.backup.config import Archive, Offsite, archives
+from haop.backup.store.verdict import obstacles_of_files
 from haop.backup.store_hint import store_hint
 from haop.diagnostics.doctor.facts import ALERT, FOLLOWER, Facts
 from haop.diagnostics.doctor.gather_files import backs_up_offsite
@@ -13,6 +14,7 @@ from haop.model.config.sidecar import LINK
 from haop.model.diagnosis import ContainerFacts
 from haop.model.finding import NOT_EXAMINED, Gap, Severity
 from haop.model.hint import Hint, commands_of
+from haop.model.offsite_verdict import OffsiteAnswer
 
 Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
 
@@ -34,6 +36,7 @@ class Answer:
     why: str | None = None  # why not; or how, if that is not obvious
     next_step: str | None = None  # to get protected, or else to prove it
     proved_at: datetime | None = None  # the last drill that passed
+    needs_proof: bool = False  # without one it is "not yet proved", and no "yes"
 
 
 def answers(facts: Facts) -> tuple[Answer, ...]:
@@ -63,6 +66,10 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
         (ALERT,),
         "haop notify test" if facts.spec.container else Hint("haop drill alert standby-not-streaming", "drill"),
     )
+    # Where another machine takes over, the store is a question of its own.
+    store: tuple[Answer, ...] = ()
+    if Offsite.name in facts.spec.sidecars:
+        store = (_offsite(facts, "offsite_store", "restores from the store"),)
     if (own := facts.protection.pairing) and not own.is_ended:
         reboot = ("power-cut",), Hint("haop drill run power-cut", "drill")
         where = "" if facts.spec.follows else f"on {own.peer}: "
@@ -79,12 +86,8 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
     else:
         by_hand = Hint("reboot, then: haop status")
         reboot = ("power-cut",), by_hand if facts.spec.container else Hint("haop drill run power-cut", "drill")
-        how = (
-            "the database, in the offsite store; the service is down until haop restore machine with the recovery file"
-        )
-        if "offsite-data-only" in facts.finding_codes:
-            how += "; the store has no settings, passwords or certificates"
-        machine = answer("lost_machine", lost, _offsite(facts), (), "haop copy ../rehearsal --offsite", how=how)
+        machine = _offsite(facts, "lost_machine", lost)
+        store = ()
     return (
         answer(
             "crashed_server",
@@ -102,6 +105,7 @@ def answers(facts: Facts) -> tuple[Answer, ...]:
             Hint("haop drill restore", "drill"),
         ),
         _with_files(facts, machine),
+        *store,
         message,
     )
 
@@ -112,7 +116,9 @@ def _with_files(facts: Facts, machine: Answer) -> Answer:
     Unless haop backs the files up, yes or no is about the database: the operator may copy them with other tools.
     """
     if backs_up_offsite(facts.spec) and machine.is_protected:
-        if obstacle := next(_file_backup(facts), None):
+        files_at = None if isinstance(facts.assessment, Gap) else facts.assessment.files_backed_up_at
+        findings = [each for found in facts.finding_codes.values() for each in found]
+        if obstacle := next(obstacles_of_files(findings, files_at), None):
             return replace(machine, is_protected=False, why=obstacle[0], next_step=obstacle[1], proved_at=None)
         machine = replace(machine, why="; ".join(filter(None, (machine.why, "the store has the application's files"))))
     match facts.protection.uncopied_files:
@@ -123,14 +129,6 @@ def _with_files(facts: Facts, machine: Answer) -> Answer:
         case names:
             files = f"no copy has the application's files in {', '.join(names)}" if names else ""
     return replace(machine, why="; ".join(filter(None, (machine.why, files))) or None)
-
-
-def _file_backup(facts: Facts) -> Iterator[Obstacle]:
-    yield from _of_findings(
-        facts, "file-backup-damaged", "file-backup-failed", "file-backup-old", "file-backup-new-mount"
-    )
-    if isinstance(facts.assessment, Gap) or not facts.assessment.files_backed_up_at:
-        yield "the first snapshot of the application's files is not complete", "haop backup"
 
 
 def _unobserved(facts: Facts) -> Iterator[Obstacle]:
@@ -205,17 +203,23 @@ def _backups(facts: Facts) -> Iterator[Obstacle]:
         yield "no backup can be restored yet", "haop backup"
 
 
-def _offsite(facts: Facts) -> Iterator[Obstacle]:
-    if Offsite.name not in facts.spec.sidecars:
-        yield "all data are on this machine", store_hint(facts.spec, facts.path("haop.toml"))
-    yield from _backups(facts)
-    yield from _problems_of(facts, Offsite.name)
-    if not isinstance(health := facts.protection.backups, Gap) and (
-        health.offsite_error or not health.offsite_synced_at
-    ):
-        yield health.offsite_error or "the first offsite copy is not complete", "haop logs --node offsite"
-    if facts.protection.is_recovery_file_outdated:  # the store did not answer the `haop up` that applied the edit
-        yield "the recovery file lacks the store's present address or secrets", "haop up"
+def _offsite(facts: Facts, key: str, question: str) -> Answer:
+    """Return the verdict of `haop status` on the offsite store as an answer."""
+    verdict = None if isinstance(facts.assessment, Gap) else facts.assessment.offsite
+    obstacle = next(_unobserved(facts), None)
+    if obstacle or not verdict or Offsite.name not in facts.spec.sidecars:
+        why, step = obstacle or ("all data are on this machine", store_hint(facts.spec, facts.path("haop.toml")))
+        return Answer(key=key, question=question, is_protected=False, why=why, next_step=step)
+    answer = Answer(key=key, question=question, is_protected=False, why=verdict.why, next_step=verdict.next_step)
+    if verdict.answer is OffsiteAnswer.NO:
+        return answer
+    how = (
+        verdict.why,
+        "the database, in the offsite store; the service is down until haop restore machine with the recovery file",
+        "the store has no settings, passwords or certificates" if "offsite-data-only" in facts.finding_codes else "",
+    )
+    why = "; ".join(filter(None, how))
+    return replace(answer, is_protected=True, why=why, proved_at=verdict.proved_at, needs_proof=True)
 
 
 def _follower(facts: Facts) -> Iterator[Obstacle]:

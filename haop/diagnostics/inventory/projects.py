@@ -17,6 +17,7 @@ from haop.errors import HaopError
 from haop.model.finding import Finding
 from haop.model.health import Health
 from haop.model.hint import Hint
+from haop.model.offsite_verdict import OffsiteVerdict
 from haop.model.restore_limits import RestoreLimits
 from haop.model.service import State
 from haop.system import package, privileges
@@ -47,6 +48,7 @@ class ProjectSummary:
     health: Health | None = None
     is_stopped: bool = False
     restorable: RestoreLimits | None = None  # also None if the project has no backups
+    offsite: OffsiteVerdict | None = None  # also None if it has no store
     findings: tuple[Finding, ...] = ()
 
 
@@ -167,5 +169,6 @@ def _with_status(summary: ProjectSummary, found: status.Assessment) -> ProjectSu
         health=found.health,
         is_stopped=all(node.service.state in {State.STOPPED, State.ABSENT} for node in found.status.nodes),
         restorable=found.restorable,
+        offsite=found.offsite,
         findings=found.findings,
     )
