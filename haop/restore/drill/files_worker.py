@@ -24,6 +24,7 @@ from haop.backup.files import mount_table
 from haop.backup.files.manifest import ROOT
 from haop.backup.files.protocol import WORK, Check, Store
 from haop.backup.files.worker import backend, maintenance
+from haop.backup.files.worker.repositories import Repositories
 from haop.backup.files.worker.restic import FAILED, Restic, literal
 from haop.core.state.record import converted
 from haop.errors import HaopError
@@ -197,9 +198,9 @@ def _checksum(path: str) -> bytes:
         return hashlib.file_digest(file, "sha256").digest()
 
 
-def compare(restic: Restic, job: Compare) -> Compared:
+def compare(repositories: Repositories, job: Compare) -> Compared:
     """List the snapshot beside production's files, then restore a sample, and compare its checksums."""
-    comparison = Comparison(job)
+    restic, comparison = repositories.holding(job.snapshot), Comparison(job)
 
     def receive(line: str) -> None:
         if line.startswith("{") and (node := json.loads(line)).get("struct_type") == "node":
@@ -215,11 +216,11 @@ def compare(restic: Restic, job: Compare) -> Compared:
     return comparison.result
 
 
-def read(restic: Restic) -> Read:
-    """Read and verify all of the repository's data, and keep none."""
+def read(repositories: Repositories) -> Read:
+    """Read and verify all of the newest repository's data, and keep none."""
     # Without a lock, a snapshot or a prune at the same time can look like damage.
-    damage = maintenance.check(restic, Check(reads_all=True)) and maintenance.check(restic, Check(reads_all=True))
-    if damage:
+    restic, job = repositories.newest, Check(reads_all=True)
+    if damage := maintenance.check(repositories, job) and maintenance.check(repositories, job):
         return Read(damage, 0)
     return Read("", sum(each["total_size"] for each in restic.run("stats", "--mode=raw-data").documents[-1:]))
 
@@ -229,8 +230,8 @@ def main() -> None:
     try:
         found = backend.connect(converted(json.loads(os.environ.pop(STORE_VARIABLE)), Store), writes=False)
         options = found.options if request["has_room"] else (*found.options, "--no-cache")
-        restic = Restic(replace(found, options=options), lambda _: None)
-        result = compare(restic, converted(request["job"], Compare)) if request["job"] else read(restic)
+        opened = Repositories(Restic(replace(found, options=options), lambda _: None))
+        result = compare(opened, converted(request["job"], Compare)) if request["job"] else read(opened)
     except (HaopError, OSError) as error:
         sys.exit(str(error))
     sys.stdout.write(json.dumps(asdict(result)))
