@@ -78,7 +78,7 @@ def loss(status: Status) -> str:
     """Return the message about lost snapshots. Its text does not change with time, because each new text is sent."""
     return (
         f"at {datetime.fromtimestamp(status.lost_at, UTC):%F %T} UTC {status.loss}, so earlier snapshots of the "
-        "application's files may be lost; haop stores all files again, in a new repository if the old one is not whole"
+        "application's files may be lost; all files are stored again, in a new repository if the old one is not whole"
     )
 
 

@@ -68,7 +68,7 @@ def assess(report: Health, written: Lsn | None, now: datetime) -> Iterator[Findi
             f"{deleted.path} is lost: {when} it was gone from the offsite store, and the repository had no whole "
             "copy; the backups that need it cannot be restored, and a new full backup has to replace them"
             if deleted.is_lost
-            else f"{when} objects were gone from the offsite store, such as {deleted.path}; haop uploads them "
+            else f"{when} objects were gone from the offsite store, such as {deleted.path}; they are uploaded "
             "again; does a lifecycle rule delete them?"
         )
         yield Finding(code="offsite-objects-deleted", severity=Severity.INFO, node=Offsite.name, message=message)
