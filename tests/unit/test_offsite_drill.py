@@ -79,7 +79,8 @@ def test_snapshot_must_have_the_compose_files_and_images_that_run(image, configu
         CONFIGURATION: configuration,
     }
     texts = {} if text is None else {"/files/host/srv/release/compose.yaml": text}
-    found = [*files.other_deployment([{"Labels": labels, "ImageID": image, "Created": 0}], manifest, texts)]
+    running = [{"Labels": labels, "ImageID": image, "Created": 0}]
+    found = [*files.other_deployment(running, manifest, files.compose_paths(running, manifest), texts)]
     assert [expected in each for each in found] == ([True] if expected else [])
 
 

@@ -75,6 +75,11 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
     uncovered = [*uncovered_mounts(running, manifest, selection, exclude)]
     others = {f"/others/{number}": each for number, each in enumerate(uncovered) if _exists(scratch, each.location)}
     present = [each for each in outermost(manifest.mounts) if _exists(scratch, each.location)]
+    compose_files = {
+        name: path
+        for name, path in compose_paths(running, manifest).items()
+        if not any(is_in(path, snapshot_path(each)) for each in selection.closed) and _exists(scratch, name)
+    }  # haop's own come back with its project; and a container may name a file that was deleted on purpose
     job = Compare(
         snapshot=snapshot.id,
         began=snapshot.began,
@@ -86,7 +91,7 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
             for pattern in (*excluded_in(each.name, exclude), *patterns_in(each.location, selection.private_prefixes))
         ),
         in_use=manifest.database_paths,
-        compose_files=tuple(_compose_files(running, manifest).values()),
+        compose_files=tuple(compose_files.values()),
         others=tuple(others),
     )
     sources = {each.location: each.path for each in present} | {each.location: at for at, each in others.items()}
@@ -100,7 +105,7 @@ def compare(scratch: Scratch, stored: StoredFiles, task: Task, reserve: int) -> 
             for each in map(others.__getitem__, found.uncovered)
         ),
         *_file_problems(found, manifest),
-        *other_deployment(running, manifest, found.compose_files),
+        *other_deployment(running, manifest, compose_files, found.compose_files),
     ]
     reported = {each.name for each in uncovered}
     lacks = [*_lacks(found, manifest, running, exclude, reported)]
@@ -144,8 +149,13 @@ def _name(source: str, target: str, service: str, layout: Layout) -> str:
     return source.removeprefix(f"{layout.project.name}_")
 
 
-def other_deployment(running: Sequence[Listed], manifest: Manifest, texts: Mapping[str, str]) -> Iterator[str]:
-    """Yield how the snapshot's Compose files and images differ from those that run. Pure."""
+def other_deployment(
+    running: Sequence[Listed], manifest: Manifest, paths: Mapping[str, str], texts: Mapping[str, str]
+) -> Iterator[str]:
+    """Yield how the snapshot's Compose files and images differ from those that run. Pure.
+
+    `paths` are those of `compose_paths`, and `texts` has the snapshot's file at each of them.
+    """
     for container in changed_since(manifest, running):
         service = container["Labels"][SERVICE]
         if not (image := manifest.images.get(service)):
@@ -154,8 +164,7 @@ def other_deployment(running: Sequence[Listed], manifest: Manifest, texts: Mappi
             yield f"{service} runs another image than the snapshot names: a lost machine would get the earlier one"
         else:
             yield f"{service} runs with other Compose files or variables than the snapshot has"
-    paths = _compose_files(running, manifest)
-    if missing := [name for name, path in paths.items() if path not in texts and not path.endswith("/.env")]:
+    if missing := [name for name, path in paths.items() if path not in texts]:
         yield f"the snapshot lacks the Compose files {', '.join(missing)}"
     for container in running:
         service, files = container["Labels"][SERVICE], container["Labels"].get(_COMPOSE_FILES, "").split(",")
@@ -165,7 +174,7 @@ def other_deployment(running: Sequence[Listed], manifest: Manifest, texts: Mappi
             yield f"the snapshot's Compose files give {service} the image {named[-1]}, and it runs {used.name}"
 
 
-def _compose_files(running: Sequence[Listed], manifest: Manifest) -> dict[str, str]:
+def compose_paths(running: Sequence[Listed], manifest: Manifest) -> dict[str, str]:
     """Return the files with which the newest container was started, each with its path in the snapshot."""
     labels = max(running, key=lambda each: each["Created"])["Labels"] if running else {}
     files = [each for key in (_COMPOSE_FILES, _ENV_FILES) for each in labels.get(key, "").split(",") if each]

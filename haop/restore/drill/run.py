@@ -24,6 +24,7 @@ from haop.errors import HaopError, HostUnreachable, Refused
 from haop.model.hint import Hint
 from haop.model.text import elapsed_seconds, one_line, shortened
 from haop.restore.checks import room
+from haop.restore.checks.deployment import changed_since
 from haop.restore.drill import database, files, history, production, store
 from haop.restore.drill.production import Catalog, Primary
 from haop.restore.drill.records import OPERATOR_LOCK, OffsiteReport
@@ -295,7 +296,7 @@ class _Steps:
         if task:
             with self._progress.step("compare the snapshot with the containers"):
                 outcome = files.compare(self._scratch, chosen, task, reserve)
-            if self._occasion.is_scheduled and outcome.problems and _is_being_deployed(task):
+            if self._occasion.is_scheduled and outcome.problems and _is_being_deployed(task, chosen):
                 raise Halted("the application is being deployed")
             report.files, report.sampled_files = outcome.files, outcome.sampled
             report.problems += outcome.problems
@@ -306,9 +307,10 @@ class _Steps:
             report.check_seconds += time.monotonic() - read_at
 
 
-def _is_being_deployed(task: Task) -> bool:
-    """Return whether a container is so new that its snapshot may still be under way."""
-    return any(0 <= time.time() - each["Created"] < _DEPLOYMENT_SECONDS for each in task.containers())
+def _is_being_deployed(task: Task, chosen: StoredFiles) -> bool:
+    """Return whether a container differs from the snapshot, and is so new that its own may still be under way."""
+    later = changed_since(chosen.manifest, task.containers())
+    return any(0 <= time.time() - each["Created"] < _DEPLOYMENT_SECONDS for each in later)
 
 
 def _other_configuration(found: StoredProject, project: Project) -> str | None:

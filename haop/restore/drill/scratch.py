@@ -25,6 +25,7 @@ from haop.system import programs
 _VOLUME, _MEMORY = "/work", "/dev/shm/haop"  # noqa: S108 - the container's own memory
 _PIECE = 24_000  # characters; Linux limits a variable to 128 KiB
 _NO_ROOM = re.compile(r" needs \d+ MiB|the disk of .* is full|no room for|No space left")  # as in try.sh
+# The scripts read WAL in /tmp, which may be on another, smaller disk.
 _HOLDER = """own=$1 shared=$2 reserve=$3
 rm -rf "$own" && mkdir -p "$own" "$shared" && chmod 700 "$own" && : >"$own/alive" || exit
 exec 3<&0
@@ -32,7 +33,11 @@ exec 3<&0
 trap '' PIPE
 echo ready
 while [ -e "$own/alive" ]; do
-    if [ "$reserve" != 0 ] && [ "$(df -Pk "$shared" | awk 'NR == 2 { print $4 }')" -lt "$reserve" ]; then
+    if [ "$reserve" != 0 ] && df -Pk "$shared" /tmp | awk -v reserve="$reserve" '
+        NR == 3 && $2 / 10 < reserve { reserve = $2 / 10 }
+        NR > 1 && $2 > 0 && $4 < reserve + 0 { is_full = 1 }
+        END { exit !is_full }'
+    then
         echo full
         rm -f "$own/alive"
     fi
