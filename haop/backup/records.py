@@ -38,7 +38,8 @@ FETCHED_BACKUPS = Entry(
 )
 TABLE_RESTORES = Entry(
     "restores",
-    about="The SQL files that move restored tables back, or that undo changes of rows; the OIDs of restored tables.",
+    about="The SQL files that move restored tables back, or that undo changes of rows. Beside them are the OIDs of "
+    "restored tables, and the marks of the undos that have run.",
     kind=Kind.TREE,
     location=Location.PROJECT,
     deleted=Deleted.BY_USER,

@@ -43,9 +43,10 @@ def without_consent(scope: Scope) -> Refused:
     """Return the refusal of a range with other commits."""
     hint = (
         "if all of these commits belong to the mistake, add --with-other-commits; "
-        "to bring back only the deleted rows, add --only-deletes; "
         "otherwise undo the ranges between the commits that must stay, the last range first"
     )
+    if scope.deleted:
+        hint = f"to undo only the commits that deleted rows, add --only-deletes; {hint}"
     if scope.repairs.count:
         hint = "give only the commits of the mistake, without haop's undo; the list has them: haop backup changes"
     return Refused("; ".join([other_commits(scope), *repairs(scope)]), hint=hint)
@@ -63,7 +64,7 @@ def dry_run(plan: Plan, *, applies: bool) -> str:
 
 def already_undone(scope: Scope, earlier: EarlierUndo) -> str:
     """Return the line that says that an earlier undo has done the work."""
-    return f"already undone, so nothing was changed: {scope.commits}; the schema {earlier.schema} has that undo"
+    return f"already undone: {scope.commits}, by the undo with the schema {earlier.schema}"
 
 
 def nothing(work: Work) -> str:

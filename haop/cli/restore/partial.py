@@ -31,18 +31,20 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
     )
     plan = restore.plan(cluster, wanted, checks, terminal)
     scope = plan.scope
-    if plan.done and not request.is_former_spelling:
+    if plan.done and request.applies:
         checks.run(Check.ROOM, tuple)  # nothing is loaded
-        checks.note(results.already_undone(scope, plan.done))
-        warn_of(plan.doubts, checks, terminal)
+        checks.note(results.already_undone(scope, plan.done), "to compare the rows again nevertheless, add --sql-only")
+        warn_of(plan.doubts(), checks, terminal)
         show(screen.plan(checks, ["change nothing"]) if request.dry_run else screen.result(checks.outcome([])), as_json)
         return
     if scope.other_commits:
         if not (request.with_other_commits or request.dry_run) and (yes or not terminal.can_answer):
             raise results.without_consent(scope)
         terminal.warn(results.other_commits(scope))
-    shown = _warn([*results.repairs(scope), *plan.remarks])
-    warn_of(plan.doubts, checks, terminal)
+    shown = _warn(
+        [*([results.already_undone(scope, plan.done)] if plan.done else []), *results.repairs(scope), *plan.remarks]
+    )
+    warn_of(plan.doubts(), checks, terminal)
     if request.dry_run:
         restore.estimate_room(cluster, plan, checks)
         show(screen.plan(checks, [results.dry_run(plan, applies=request.applies)]), as_json)
@@ -62,6 +64,7 @@ def undo(ctx: typer.Context, request: UndoRequest, *, yes: bool, as_json: bool) 
         details=[f"Note: {each}." for each in results.repairs(scope)],
         applies=request.applies,
         skips_conflicts=request.skips_conflicts,
+        on_done=lambda done: restore.record(cluster, plan, done),
         as_json=as_json,
     )
 

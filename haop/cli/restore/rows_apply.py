@@ -1,6 +1,6 @@
 """The end of `haop undo` and `haop restore rows`: the plan, the question, the run, and its conflicts."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from haop.cli.dialogue import Terminal
 from haop.cli.output import outcome as screen
@@ -13,7 +13,7 @@ from haop.model.text import one_line
 from haop.restore.outcome import Remark, Verdict
 from haop.restore.preflight import Preflight
 from haop.restore.rows import finish
-from haop.restore.rows.file import FOREIGN_KEYS_ONLY
+from haop.restore.rows.file import FOREIGN_KEYS_ONLY, Undo
 from haop.restore.rows.prepare import Prepared
 from haop.restore.rows.work import Work
 from haop.restore.sql_file import psql_command
@@ -37,9 +37,10 @@ def conclude(
     applies: bool,
     skips_conflicts: bool,
     as_json: bool,
+    on_done: Callable[[Undo], None] | None = None,
 ) -> None:
     """Show a prepared undo with its `details`, and run it or print the command that does. Exits with its code."""
-    notes = [*screen.remarks([each for each in checks.remarks if each.verdict is Verdict.NOTE and each.check])]
+    checked = [each for each in checks.remarks if each.verdict is Verdict.NOTE and each.check]
     warn_of(finish.doubts(work, prepared), checks, terminal)
     if not (undo := prepared.undo):
         show(screen.before_file(checks.outcome([]), [results.nothing(work)]), as_json)
@@ -47,10 +48,23 @@ def conclude(
     command = psql_command(cluster.project, work.database, undo, prepared.file)
     effects = results.effects(work, undo, details)
     if not applies:
-        show(screen.before_file(checks.outcome([], command), [*notes, *effects, *results.run_it(command)]), as_json)
+        show(
+            screen.before_file(
+                checks.outcome([], command), [*screen.remarks(checked), *effects, *results.run_it(command)]
+            ),
+            as_json,
+        )
         return
     with leaving_the_file(terminal, command, undo.schema):
-        ask(terminal, [*effects, *[f"Note: {FOREIGN_KEYS_ONLY}."] * skips_conflicts], "Undo it now?")
+        ask(
+            terminal,
+            [
+                *effects,
+                *(f"Note: {one_line(each.message)}." for each in checked),
+                *[f"Note: {FOREIGN_KEYS_ONLY}."] * skips_conflicts,
+            ],
+            "Undo it now?",
+        )
         done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=skips_conflicts)
         if done.is_stopped:
             question = (
@@ -63,6 +77,8 @@ def conclude(
                 )
                 raise Refused(results.conflicts(done), hint=hint)
             done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=True)
+    if on_done:
+        on_done(undo)
     checks.note(f"the schema {undo.schema} has what the undo has removed, overwritten or skipped")
     drop = None if checks.is_amiss else f"when you no longer need those rows: DROP SCHEMA {undo.schema} CASCADE;"
     show(screen.result(checks.outcome(done.counts, drop)), as_json)

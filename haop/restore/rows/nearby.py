@@ -49,6 +49,7 @@ class _Delete(NamedTuple):
     commit: Commit
     time: datetime
     rows: Mapping[str, int]  # by table
+    written: Collection[str]  # all of its tables: a delete may set references to null
     is_own: bool
 
 
@@ -74,7 +75,7 @@ def choose(changes: Iterator[Change], first: datetime, last: datetime, tables: C
     routine = _tables(each for each in deletes if each.time < first - _PAUSE)
     routine &= _tables(each for each in deletes if each.time > last + _PAUSE)
     routine -= _tables(own)
-    rest = [each for each in deletes if each.rows.keys() - routine]
+    rest = [each for each in deletes if each.is_own or each.rows.keys() - routine]
     start, end = rest.index(own[0]), rest.index(own[-1])
     while start and rest[start].time - rest[start - 1].time <= _PAUSE:
         start -= 1
@@ -86,7 +87,7 @@ def choose(changes: Iterator[Change], first: datetime, last: datetime, tables: C
     rows = Counter[str]()
     for each in others:
         rows.update(each.rows)
-    commits, names = CommitRange(run[0].commit, run[-1].commit), sorted(_tables(run))
+    commits, names = CommitRange(run[0].commit, run[-1].commit), sorted({name for each in run for name in each.written})
     spans_routine = sum(commits.first.lsn <= each.commit.lsn <= commits.last.lsn for each in deletes) > len(run)
     return Nearby(
         commits=commits, count=len(others), rows=rows, tables=names if spans_routine and named(names) == names else ()
@@ -94,10 +95,13 @@ def choose(changes: Iterator[Change], first: datetime, last: datetime, tables: C
 
 
 def _deletes(changes: Iterator[Change], first: datetime, last: datetime, tables: Collection[int]) -> Iterator[_Delete]:
-    deleted = (each for each in changes if each.kind is Kind.DELETED and each.table != LARGE_OBJECTS)
-    for each in by_commit(change for change in deleted if not (change.undone or change.is_repair)):
-        is_own = first <= each.time <= last and any(change.oid in tables for change in each.changes)
-        yield _Delete(each.commit, each.time, {name_of(change): change.rows or 0 for change in each.changes}, is_own)
+    written = (each for each in changes if each.kind.is_of_rows and each.table != LARGE_OBJECTS)
+    for each in by_commit(change for change in written if not (change.undone or change.is_repair)):
+        rows = {name_of(change): change.rows or 0 for change in each.changes if change.kind is Kind.DELETED}
+        losing = (change.oid for change in each.changes if change.kind in {Kind.DELETED, Kind.TRUNCATED})
+        is_own = first <= each.time <= last and any(oid in tables for oid in losing)
+        if rows or is_own:
+            yield _Delete(each.commit, each.time, rows, {*map(name_of, each.changes)}, is_own)
 
 
 def _tables(deletes: Iterable[_Delete]) -> set[str]:

@@ -22,6 +22,7 @@ from haop.restore.rows import earlier, large_objects, nearby, reuse, scope
 from haop.restore.rows.changes import Action
 from haop.restore.rows.comparison import Comparison, dump_script
 from haop.restore.rows.earlier import EarlierUndo
+from haop.restore.rows.file import Undo
 from haop.restore.rows.nearby import Nearby
 from haop.restore.rows.prepare import Live, Prepared, examine, prepare, session
 from haop.restore.rows.reuse import Marks, Reuse
@@ -32,6 +33,7 @@ from haop.restore.tables.manifest import TableDump
 from haop.restore.tables.restore import destination
 from haop.restore.tables.selection import TableSelection
 from haop.system.progress import NO_PROGRESS, Progress
+from haop.system.tolerance import tolerated
 
 _SIZE = "SELECT coalesce(sum(pg_table_size(oid)), 0)::bigint FROM unnest(%s::oid[]) AS oid"
 
@@ -53,11 +55,15 @@ class Plan:
         """The warnings about the undo and its two recoveries."""
         return [*dict.fromkeys([*self.scope.remarks, *self.before.remarks, *self.after.remarks])]
 
-    @property
-    def doubts(self) -> list[Remark]:
-        """What belongs to the mistake, or may, and will not return."""
-        found = [self.nearby.remark(self.scope)] if self.nearby else []
-        return [*found, *([large_objects.unlinked(self.scope.unlinked, self.scope)] if self.scope.unlinked else [])]
+    def doubts(self) -> Iterator[Remark]:
+        """Yield what belongs to the mistake, or may, and will not return."""
+        if self.nearby:
+            yield self.nearby.remark(self.scope)
+        if self.scope.unlinked:
+            yield large_objects.unlinked(self.scope.unlinked, self.scope)
+        if parts := ", ".join(self.scope.lost_parts):
+            message = f"the undo does not bring back the views, constraints, indexes or triggers: {parts}"
+            yield Remark(Verdict.MISSING, message, f"look up their definitions in a copy: {self.scope.copy}")
 
     @property
     def done(self) -> EarlierUndo | None:
@@ -85,7 +91,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
             description = examine(link, chosen, checks)
             _require_parents(chosen, description.tables)
             ((size,),) = link.execute(_SIZE, [[each.oid for each in description.tables]])
-            undos = earlier.find(link, chosen)
+            marks = earlier.marks(link)
         beside = None
         if chosen.deleted:
             own = chosen.with_earlier_oids(chosen.tables)
@@ -94,6 +100,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
             before, after = recoveries.result()
     checks.run(Check.DEPLOYMENT, lambda: deployment.of_rows(cluster, before))
     checks.run(Check.SNAPSHOT, lambda: snapshot.of_earlier_rows(cluster, before))
+    undos = earlier.find(chosen, {**earlier.recorded(cluster.project, before.repository.history), **marks})
     live = Live(work=chosen, endpoint=endpoint, description=description)
     return Plan(scope=chosen, live=live, size=size, before=before, after=after, nearby=beside, earlier=undos)
 
@@ -126,6 +133,15 @@ def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress)
     xids = [each.xid for each in plan.earlier]
     prepared = prepare(cluster, plan.live, fill, find_reuse, progress, mark=earlier.mark(plan.scope), undo_xids=xids)
     return replace(prepared, remarks=[*prepared.remarks, *_staying(plan.scope, prepared)])
+
+
+def record(cluster: Cluster, plan: Plan, undo: Undo) -> None:
+    """Record that an undo has run, for a second one of the same commits."""
+    with (
+        tolerated("a second undo will not know of this one once its schema is dropped"),
+        session(cluster, plan.live.endpoint, plan.scope.database) as link,
+    ):
+        earlier.record(cluster.project, link, undo.schema)
 
 
 def _require_parents(chosen: Scope, tables: Sequence[Table]) -> None:

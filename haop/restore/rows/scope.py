@@ -65,6 +65,7 @@ class Scope(Work):
     emptied_others: Mapping[int, str]  # the tables that lost rows, and that --table leaves out
     others: Mapping[frozenset[Kind], Commits]  # the other commits that changed these tables, by what they did there
     repairs: Commits  # haop's own undos and moves back that changed these tables; in a range, they are other commits
+    lost_parts: Sequence[str]  # the dropped views, and the tables that lost a constraint, an index or a trigger
     remarks: Sequence[str]
     # The tables that haop has brought back, by their earlier OIDs. The other fields have the live ones.
     successors: Mapping[int, Successor] = field(default_factory=dict)
@@ -215,7 +216,8 @@ def choose(request: Request, transactions: Iterable[Transaction], default_databa
         emptied_others={oid: names[oid] for oid in emptied - rows if oid},
         others=_by_kinds(others, rows),
         repairs=repairing,
-        remarks=[*_of_sessions(burst), *([] if request.tables else _remarks(own, others, rows, names))],
+        lost_parts=[] if request.tables else sorted({names[oid] for oid, kind in own if not kind.is_of_rows}),
+        remarks=[*_of_sessions(burst), *_of_other_tables([own] if request.tables else others, rows, names)],
     )
     changed = {effect for effect in own.union(*others) if effect.oid in rows or (effect in own and not request.tables)}
     changed |= {_Effect(oid, kind) for oid, found in staying.items() for kind in found}
@@ -318,18 +320,11 @@ def _is_doubtful(kinds: Collection[Kind]) -> bool:
     return Kind.TRUNCATED not in kinds and {Kind.DELETED, Kind.INSERTED, Kind.UPDATED} <= {*kinds}
 
 
-def _remarks(
-    own: Iterable[_Effect],
-    others: Iterable[frozenset[_Effect]],
-    tables: Collection[int | None],
-    names: Mapping[int | None, str],
+def _of_other_tables(
+    commits: Iterable[Collection[_Effect]], tables: Collection[int | None], names: Mapping[int | None, str]
 ) -> list[str]:
-    remarks = []
-    if staying := sorted({names[oid] for effects in others for oid, _ in effects if oid not in tables}):
-        remarks.append(f"the other commits also changed {', '.join(staying)}; those changes stay")
-    if parts := sorted({names[oid] for oid, kind in own if not kind.is_of_rows}):
-        remarks.append(f"the undo does not bring back the views, constraints, indexes or triggers: {', '.join(parts)}")
-    return remarks
+    left = sorted({names[oid] for effects in commits for oid, kind in effects if kind.is_of_rows and oid not in tables})
+    return [f"the commits also changed {', '.join(left)}; those changes stay"] if left else []
 
 
 def _require_only_rows(scope: Scope, effects: Collection[_Effect], names: Mapping[int | None, str]) -> None:

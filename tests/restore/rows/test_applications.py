@@ -47,8 +47,10 @@ def test_rows_return_across_a_migration_as_those_of_a_twin(shop):
     )
 
     shop.write("UPDATE items SET remark = 'x'")  # as the mistake had it
-    again = shop.outcome("undo", commit)
-    assert (again["restored"], messages(again, "notes")[-1].split(",")[0]) == ([], "already undone")
+    for statement in "SELECT", found["next_step"].partition(": ")[2]:  # the second drops the undo's schema
+        shop.write(statement)
+        again = shop.outcome("undo", commit)
+        assert (again["restored"], messages(again, "notes")[-1].split(":")[0]) == ([], "already undone")
     assert shop.sql("SELECT DISTINCT remark FROM public.items") == [("x",)]
 
 

@@ -81,6 +81,13 @@ def test_large_update_before_a_change_of_another_table_needs_consent(mistake):
     assert scope("!updated b", f"!{mistake} a", tables="b", pause=1).other_commits == 1
 
 
+def test_what_an_undo_leaves_of_its_commit_is_named():
+    assert scope("!deleted a, deleted b", tables="a").remarks == [
+        "the commits also changed public.b; those changes stay"
+    ]
+    assert scope("!deleted a, dropped-index b").lost_parts == ["public.b"]
+
+
 def test_last_commit_of_another_entry_was_chosen_by_the_operator():
     found = scope("!deleted a", "!updated b", pause=60)
     assert (found.other_commits, found.remarks) == (0, [])
@@ -96,7 +103,7 @@ def test_refusal_names_the_other_commits_and_their_work():
     refusal = without_consent(scope(*["deleted a"] * 100, "inserted a, updated b", *["deleted a, deleted c"] * 100))
     assert refusal.message.startswith("199 other commits within 0/1..0/C9 changed public.a, public.c")
     assert refusal.message.endswith(": 198 only deleted rows (0/2, 0/3, 0/4, ...); 1 only inserted rows (0/65)")
-    assert refusal.hint.startswith("if all of these commits belong to the mistake, add --with-other-commits")
+    assert refusal.hint.startswith("to undo only the commits that deleted rows, add --only-deletes; if all of these")
 
 
 @pytest.mark.parametrize(
