@@ -21,7 +21,7 @@ def test_restore_that_would_fill_the_disk_of_the_database_is_refused(folder):
     disk = folder / "disk"
     with disks.small_folder(disk), plain(volumes=[f"{disk}/data:{DATA}"], command=SMALL_WAL) as shop:
         shop.sql(
-            "CREATE TABLE pages (id int PRIMARY KEY, body text)",
+            "CREATE TABLE pages (id int PRIMARY KEY, body text) WITH (autovacuum_enabled = off)",
             "INSERT INTO pages SELECT id, repeat('x', 1000) FROM generate_series(1, 30000) AS id",
         )
         shop.protect()
@@ -32,6 +32,7 @@ def test_restore_that_would_fill_the_disk_of_the_database_is_refused(folder):
             os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(disk).free - 70 * MEGABYTE)
 
         for command in (
+            ("undo", commit, "--dry-run"),
             ("undo", commit),
             ("restore", "table", "pages", "--before", commit),
             ("restore", "cluster", "--before", commit),

@@ -112,6 +112,10 @@ def estimate_room(cluster: Cluster, plan: Plan, checks: Preflight) -> None:
         Refused: it has not.
     """
     checks.run(Check.ROOM, lambda: room.for_rows(cluster, 2 * plan.size))
+    if plan.scope.deleted:
+        checks.note(
+            "the room was checked for today's size of the tables; the undo checks it again for their earlier size"
+        )
 
 
 def execute(cluster: Cluster, plan: Plan, checks: Preflight, progress: Progress) -> Prepared:
