@@ -423,7 +423,7 @@ def test_refusals_name_a_command_that_works(shop):
     shop.write("ALTER TABLE users ADD age int")
     assert "has changed since this file was written" in prepared.run(code=1)
     shop.write("UPDATE users SET name = id; ALTER TABLE users ALTER name TYPE int USING name::int")
-    refusal = shop.refusal(*undo[2:])
+    refusal = shop.refusal(*undo[1:])
     assert "public.users had values that do not fit today's type of name" in refusal
     assert refusal.endswith(f"haop restore table public.users --before {commit}")
 
