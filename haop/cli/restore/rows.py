@@ -20,6 +20,7 @@ from haop.restore.outcome import Kind, Verdict
 from haop.restore.preflight import Preflight
 from haop.restore.request import RowsRequest
 from haop.restore.rows.chosen import history, restore, samples
+from haop.restore.rows.chosen.question import readable
 from haop.restore.rows.chosen.restore import Plan, Planner
 from haop.restore.sql_file import folder_option
 
@@ -75,18 +76,11 @@ def list_commits(ctx: typer.Context, query: Query, condition: str, *, as_json: b
             "haop cannot follow the rows through a rewritten table or missing WAL, so the list may lack some commits",
             "for all commits of the table, leave out --where",
         )
-    restore_rows = [
-        *haop,
-        "restore",
-        "rows",
-        table,
-        "--where",
-        condition,
-        *["--database", database] * (database != default),
-    ]
+    elsewhere = [] if database == default else ["--database", database]
+    restore_rows = [*haop, "restore", "rows", table, "--where", condition, *elsewhere]
     ways = [
         "to bring the rows back as they were before the last commit, with their dependent rows:",
-        verbatim(f"  {one_line(shlex.join(restore_rows))}"),
+        verbatim(f"  {one_line(readable(shlex.join(restore_rows), condition))}"),
         "for an earlier commit, add: --before COMMIT",
     ]
     with listing.find(cluster, query, terminal) as listed:

@@ -5,8 +5,15 @@ import re
 import shlex
 import time
 
-from tests.backup.support import take_backup
+import pytest
 
+from tests.backup.support import take_backup
+from tests.backup.test_documented_commands import Operator
+from tests.conftest import NEWEST
+
+newest = pytest.mark.parametrize(
+    "shared", [NEWEST], ids="pg{}".format, indirect=True
+)  # the others read all WAL formats
 PAUSE = 2.5  # longer than a pause within a run of deletes
 FEEDS = """
     CREATE TABLE users (id serial PRIMARY KEY, name text UNIQUE NOT NULL);
@@ -96,6 +103,7 @@ def test_a_feed_returns_with_the_entries_that_a_loop_has_deleted(shop):
     assert shop.rows(*OF_FEEDS) == expected
 
 
+@newest
 def test_a_revoked_token_returns_only_with_its_own_consent(shop):
     shop.write(FEEDS)  # no backup has these rows
     target, with_token = now(shop), shop.rows(*OF_FEEDS)
@@ -110,6 +118,7 @@ def test_a_revoked_token_returns_only_with_its_own_consent(shop):
     assert shop.rows(*OF_FEEDS) == with_token
 
 
+@newest
 def test_a_customer_returns_after_a_migration_and_a_missing_parent_needs_consent(books):
     books.write(RENTALS)
     target, expected = now(books), books.rows(*OF_RENTALS)
@@ -127,6 +136,33 @@ def test_a_customer_returns_after_a_migration_and_a_missing_parent_needs_consent
     assert books.rows(*OF_RENTALS) == expected
 
 
+@newest
+def test_a_loop_over_matching_rows_is_found_from_its_first_commit(shop):
+    shop.write(FEEDS)
+    take_backup(shop.cluster)
+    shop.write("INSERT INTO entries (id, feed) VALUES (22, 1), (24, 1)")  # the backup has none of the first rows
+    expected = shop.rows(*OF_FEEDS)
+    in_turn(shop, *(f"DELETE FROM entries WHERE id = {n}" for n in range(24, 0, -2)))
+    restore(shop, "entries", "feed = 1")
+    assert shop.rows(*OF_FEEDS) == expected
+
+
+@newest
+def test_a_terminal_asks_for_a_missing_parent_on_its_own(shop):
+    shop.write(RENTALS)
+    target, expected = now(shop), shop.rows(*OF_RENTALS)
+    delete_customer(shop, 7)
+    operator, words = (
+        Operator(shop.cluster),
+        ("restore", "rows", "rental", "--where", "customer = 7", "--to-time", target),
+    )
+    operator.type(*words, answer="n\ny\nn", code=2)
+    assert shop.sql("SELECT count(*) FROM public.customer") == [(8,)]
+    operator.type(*words, answer="y\ny")
+    assert shop.rows(*OF_RENTALS) == expected
+
+
+@newest
 def test_a_target_within_the_run_is_not_taken_for_the_whole_mistake(shop):
     shop.write(RENTALS)
     expected = shop.rows(*OF_RENTALS)
@@ -136,6 +172,7 @@ def test_a_target_within_the_run_is_not_taken_for_the_whole_mistake(shop):
     assert shop.rows(*OF_RENTALS) == expected
 
 
+@newest
 def test_a_reused_key_is_a_conflict_and_gets_no_children(shop):
     shop.write(RENTALS)
     target = now(shop)
@@ -172,6 +209,7 @@ def test_an_overwritten_row_is_found_among_similar_commits(shop):
     assert "cannot follow" in restore(shop, "address", "id = 8", code=2)
 
 
+@newest
 def test_without_foreign_keys_the_nearby_deletes_are_offered(shop):
     shop.write("""
         CREATE TABLE "user" (id int PRIMARY KEY, name text, is_locked bool DEFAULT false, followers int, repos int);
@@ -190,6 +228,7 @@ def test_without_foreign_keys_the_nearby_deletes_are_offered(shop):
     assert shop.rows('"user"', "repository", "follow") == expected
 
 
+@newest
 def test_a_dropped_column_returns_and_keeps_the_values_written_since(shop):
     shop.write("""
         CREATE TABLE orders (id int PRIMARY KEY, price numeric(8, 2) DEFAULT 1, note text);
@@ -206,6 +245,7 @@ def test_a_dropped_column_returns_and_keeps_the_values_written_since(shop):
     ]
 
 
+@newest
 def test_the_condition_runs_only_on_the_copy_and_without_a_superusers_rights(shop):
     shop.write("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1), (2)")
     shop.sql("CREATE FUNCTION public.version_file() RETURNS text SECURITY DEFINER RETURN pg_read_file('PG_VERSION')")

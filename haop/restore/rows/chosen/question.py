@@ -72,6 +72,17 @@ def ask(link: BoundedConnection, database: str, table: str, condition: str, colu
     )
 
 
+def readable(command: str, condition: str) -> str:
+    """Return a command line with its condition in double quotes, if that means the same to a shell.
+
+    >>> print(readable(shlex.join(["--where", "name = 'Ana'"]), "name = 'Ana'"))
+    --where "name = 'Ana'"
+    """
+    if "'" not in condition or any(each in condition for each in '"$`!\\'):
+        return command
+    return Hint(command.replace(shlex.quote(condition), f'"{condition}"'), includes=[command])
+
+
 def _column_name(text: str) -> str:
     try:
         return parse_schema_name(text)

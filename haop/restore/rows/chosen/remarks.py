@@ -14,6 +14,7 @@ from haop.restore.rows.chosen import runs, samples
 from haop.restore.rows.chosen.journal import END, Kind, Write
 from haop.restore.rows.chosen.nearby import Nearby
 from haop.restore.rows.chosen.pairs import Pairs, additions
+from haop.restore.rows.chosen.question import readable
 from haop.restore.rows.chosen.search import LOOK_BACK, Mistake
 from haop.restore.rows.chosen.selection import Doubt, Selection
 from haop.restore.rows.chosen.state import State
@@ -50,14 +51,15 @@ class Context:
         words += ["--where", request.condition] if request.condition else []
         words += [word for name in request.columns for word in ("--column", name)]
         options = (option for name, option in _OPTIONS.items() if getattr(consent, name))
-        return self.work.command(*words, *target, *options)
+        return readable(self.work.command(*words, *target, *options), self.state.question.condition)
 
     @property
     def history(self) -> str:
         """The command that lists the commits of the rows."""
         question = self.state.question
         words = ["haop", "backup", "changes", "--table", question.table, "--where", question.condition]
-        return shlex.join(words if self.work.is_default_database else [*words, "--database", question.database])
+        words += [] if self.work.is_default_database else ["--database", question.database]
+        return readable(shlex.join(words), question.condition)
 
 
 def offers(context: Context, selection: Selection, mistake: Mistake | None, nearby: Nearby) -> Iterator[Offer]:
@@ -131,7 +133,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             Doubt.SEVERAL_CHANGES: (
                 Verdict.NOTE,
                 "rows lose the changes of several commits",
-                f"to limit that, give --column, or a later target; {history}",
+                f"to keep the later ones, give --column, or undo only one commit; {history}",
             ),
         }[doubt]
         yield Remark(verdict, f"{message}: {samples.keys(rows)}", hint)
@@ -153,7 +155,7 @@ def of_nearby(context: Context, nearby: Nearby) -> Iterator[Remark]:
         names = sorted(nearby.routine)
         message = f"{', '.join(names)} lost rows in the same seconds, and has gone on doing so; those rows stay away"
         hint = "if some belong to the mistake, restore them with their own condition"
-        yield Remark(Verdict.NOTE if has_keys else Verdict.UNKNOWN, message, hint)
+        yield Remark(Verdict.NOTE if has_keys and not nearby.commits else Verdict.UNKNOWN, message, hint)
     if context.consent.nearby_deletes and nearby.inserted:
         yield Remark(Verdict.NOTE, f"the rows that the nearby commits have inserted stay: {_counts(nearby.inserted)}")
 

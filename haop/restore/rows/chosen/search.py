@@ -36,11 +36,9 @@ class Mistake:
 
     last: Write
     run: set[Write]
-    # Before that run, with their tables:
-    deleted: dict[Write, str] = field(
-        default_factory=dict
-    )  # the deletes of matching rows, and recent ones of dependents
-    changed: set[Write] = field(default_factory=set)  # the last changes of other matching rows
+    # Before that run: the deletes of matching rows and the recent ones of dependents, each with its table.
+    deleted: dict[Write, str] = field(default_factory=dict)
+    changed: set[Write] = field(default_factory=set)  # the last changes of other matching rows, also before it
 
 
 class Search:
@@ -86,7 +84,7 @@ class Search:
             state = self.states[lsn] = self.read(
                 recovery, f"look for the rows in the state of {local_time(time)}", further
             )
-            if state.error and not state.error.lacks_column:
+            if state.error and not state.error.lacks_object:
                 raise state.error
         return self.states[lsn]
 
@@ -120,8 +118,12 @@ class Search:
                 break
             self.before(lsn)
             mistake = self._mistake() or mistake
-        state = self.before(min(chain(mistake.run, mistake.deleted if with_other_deletes else ())).lsn)
-        return state if state.matches else self._last_matching(state), self._mistake() or mistake
+        for _ in range(_STEPS):  # a state may have further matching rows, whose changes begin the run
+            state = self.before(min(chain(mistake.run, mistake.deleted if with_other_deletes else ())).lsn)
+            mistake = self._mistake() or mistake
+            if min(mistake.run).lsn > state.position:
+                break
+        return state if state.matches else self._last_matching(state), mistake
 
     def repairs(self) -> set[int]:
         """Return the commits by which haop has changed rows of the table."""
@@ -160,12 +162,12 @@ class Search:
         )
 
     def _locate(self) -> Mistake:
-        for backup in (
-            self.backups[place] for place in sorted({min(each, len(self.backups) - 1) for each in _BACKUPS})
-        ):
+        places = sorted({min(each, len(self.backups) - 1) for each in _BACKUPS})
+        for backup in (self.backups[place] for place in places):
             self.look_around(backup)
-            if not (self._mistake() or self._has_followed_row()):
-                self.before(END)
+            latest = None if self._mistake() or self._has_followed_row() else self.before(END)
+            if latest and latest.error and all(each.error or not each.tables for each in self.states.values()):
+                raise latest.error
             if not self.journal.is_whole:
                 problem = "the archive lacks some of the WAL, so haop cannot tell when the rows were last changed"
                 raise Refused(problem, hint=f"{_GIVE_A_TIME}; to see what is wrong: haop status")
@@ -237,13 +239,16 @@ class Search:
         return tuple(value for column, value in pairs if column and column.name in names)
 
     def _unseen_before(self, mistake: Mistake, *, is_first: bool) -> int | None:
-        """Return the first commit before a run that has deleted rows of which haop does not know the parents."""
+        """Return the first commit before a run that has deleted rows which may match, or be dependents."""
         states = [each for each in self.states.values() if each.matches]
-        files = set[int]().union(*(each.files(lambda table: table.is_dependent) for each in states))
-        if mistake.last.kind is not Kind.DELETED or self._question.columns or not files:
+        files = set[int]().union(*(each.files(lambda table: table.is_dependent or table.is_chosen) for each in states))
+        if mistake.last.kind is not Kind.DELETED or self._question.columns:
             return None
         first = min(mistake.run)
-        born = self.journal.birth(mistake.last.old, mistake.last.lsn, mistake.last.number)
+        chosen = self._chosen_files()
+        born = min(
+            self.journal.birth(each.old, each.lsn, each.number) for each in mistake.run if each.old.file in chosen
+        )
         lowest = max(born + 1, self.journal.first_since(first.time - LOOK_BACK), self.backups[-1].end.position)
         unseen = {each.lsn: each for each in self.unseen(files, lowest, first.lsn - 1, states)}
         if not unseen:

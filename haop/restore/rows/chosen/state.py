@@ -27,7 +27,7 @@ from haop.system.clock import SYSTEM_CLOCK
 MOST_FURTHER_ROWS = 50_000  # they are arguments of a program, for which Linux allows 2 MiB
 _PER_ARGUMENT = 2_000
 _READER = "haop_rows_reader"  # a role of the copy
-_UNDEFINED_COLUMN = "42703"
+_UNDEFINED = {"42703", "42P01", "42883"}  # column, table, function
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +67,7 @@ class Reference(NamedTuple):
 class BadCondition(Refused):
     """PostgreSQL has refused the condition."""
 
-    lacks_column = False  # the table may have had that column at another time
+    lacks_object = False  # such as a column, which another state may have
 
 
 class State:
@@ -118,7 +118,7 @@ class State:
             if error:
                 self.error = BadCondition(f"the condition cannot be used: {error[1]}")
                 self.error.hint = "write it as after WHERE, with the columns of that time: --where \"name = 'Ana'\""
-                self.error.lacks_column = error[0] == _UNDEFINED_COLUMN
+                self.error.lacks_object = error[0] in _UNDEFINED
                 return
             wait_for_journal()
             self._read_rows(dump)
