@@ -72,7 +72,7 @@ def offers(context: Context, selection: Selection, mistake: Mistake | None, near
         state = context.state
         target = ["--before", str(state.journal.commit(first))] if first <= state.position else context.work.target
         command = context.command(target, **{consent: True})
-        return Offer(Remark(verdict, message, f"to bring them back, too: {command}"), consent)
+        return Offer(Remark(verdict, message, "to bring them back, too: " + command), consent)
 
     if selection.parents:
         rows = samples.keys(each.pair for each in selection.parents.values())
@@ -106,7 +106,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
         if not rows:
             continue
         beside = "for the rows as they were: " + work.table_restore({each.shape.then.root_name for each in rows})
-        history = f"to see their commits: {context.history}"
+        history = "to see their commits: " + context.history
         is_of_dropped = bool(rows[0].shape.unwritten)  # since the drop, the application has gone on deleting
         verdict, message, hint = {
             Doubt.DELETED: (
@@ -117,7 +117,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             Doubt.OTHER_KEY: (
                 Verdict.MISSING,
                 "rows that have got another key since stay as they are",
-                f"undo that commit; {history}",
+                "undo that commit; " + history,
             ),
             Doubt.UNFOLLOWED: (
                 Verdict.UNKNOWN,
@@ -133,7 +133,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             Doubt.SEVERAL_CHANGES: (
                 Verdict.NOTE,
                 "rows lose the changes of several commits",
-                f"to keep the later ones, give --column, or undo only one commit; {history}",
+                "to keep the later ones, give --column, or undo only one commit; " + history,
             ),
         }[doubt]
         yield Remark(verdict, f"{message}: {samples.keys(rows)}", hint)
@@ -143,7 +143,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             yield Remark(Verdict.MISSING, message, f"to add it: {'; '.join(additions(state, [name]))}")
         elif state.definitions[name].had_more:
             message = f"the column {name} returns without its constraints, indexes and grants, or without its default"
-            yield Remark(Verdict.MISSING, message, f"look them up in a copy, and create them again: {work.copy}")
+            yield Remark(Verdict.MISSING, message, "look them up in a copy, and create them again: " + work.copy)
     for message in state.recovery.remarks:
         yield Remark(Verdict.NOTE, message)
 
@@ -162,7 +162,7 @@ def of_nearby(context: Context, nearby: Nearby) -> Iterator[Remark]:
 
 def of_search(context: Context, mistake: Mistake, own: Collection[Write]) -> Iterator[Remark]:
     """Yield the earlier changes of matching rows, which the operator may have meant."""
-    state, hint = context.state, f"to go further back, give --before a commit of: {context.history}"
+    state, hint = context.state, "to go further back, give --before a commit of: " + context.history
     if earlier := [each for each in mistake.changed if each.lsn <= state.position]:
         last = local_time(max(earlier).time)
         message = f"matching rows whose last change was earlier, up to {last}, stay as they are: {len(earlier):,}"
@@ -199,7 +199,7 @@ def of_target(context: Context, own: Collection[Write]) -> Iterator[Remark]:
             "the deletes that ran up to these rows have also removed rows that were already gone at the target, or not"
             f" yet there; they may be dependents, and stay away: {_counts(counts)}"
         )
-        yield Remark(Verdict.UNKNOWN, message, f"repeat it without the target: {context.command()}")
+        yield Remark(Verdict.UNKNOWN, message, "repeat it without the target: " + context.command())
 
 
 def refuse_unchanged(context: Context, mistake: Mistake, remarks: Sequence[Remark]) -> None:
@@ -209,7 +209,7 @@ def refuse_unchanged(context: Context, mistake: Mistake, remarks: Sequence[Remar
         what = ", ".join(question.columns) or "the values"
         raise Refused(
             f"the last change to {question.rows}, at {time}, has left {what} the same",
-            hint=f"give --before an earlier commit of: {context.history}",
+            hint="give --before an earlier commit of: " + context.history,
         )
 
 

@@ -153,7 +153,7 @@ class Planner:
         further = [*dict.fromkeys(islice(nearby.addresses(state, found, first - 1), MOST_FURTHER_ROWS + 1))]
         if len(further) > MOST_FURTHER_ROWS:
             commits = "..".join(str(state.journal.commit(end(found.commits))) for end in (min, max))
-            hint = Hint(f"leave that option out; for those rows: haop undo {commits} --only-deletes", "restore")
+            hint = f"leave that option out; for those rows: haop undo {commits} --only-deletes"
             raise Refused(f"the nearby commits have written more than {MOST_FURTHER_ROWS:,} rows", hint=hint)
         if self._recovery:
             return self.search.read(self._recovery, "recover the rows of the nearby deletes", further)
