@@ -1,4 +1,4 @@
-"""Random mistakes of several commits, a migration and later writes: the undo gives the result of the model."""
+"""Random mistakes of several commits, a migration and later writes: both commands give the model's result."""
 
 import random
 from collections import Counter, defaultdict
@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from haop.backup.changes import listing
 from haop.backup.changes.model import Kind
 from haop.backup.commit import CommitRange
+from tests.backup.support import take_backup
 from tests.conftest import SEED
 from tests.restore.rows import model
 from tests.restore.rows.model import Reference, Rules
@@ -84,12 +85,12 @@ class Writer:
             f"{self.pick('shifts', 'member, day')} AS shift",
         }[table]
 
-    def fill(self):
-        yield from (self.insert("teams") for _ in range(4))
-        yield from (self.insert("members", email=number) for number in range(1, 13))
+    def fill(self, scale=1):
+        yield from (self.insert("teams") for _ in range(4 * scale))
+        yield from (self.insert("members", email=number) for number in range(1, 12 * scale + 1))
         yield "UPDATE teams SET lead = id * 2"
-        yield from (self.insert("shifts", day=self.random.randrange(4)) for _ in range(20))
-        yield from (self.insert("notes") for _ in range(12))
+        yield from (self.insert("shifts", day=self.random.randrange(4)) for _ in range(20 * scale))
+        yield from (self.insert("notes") for _ in range(12 * scale))
 
     def any(self, *, is_later):
         draw, number = self.random, self.fresh()
@@ -124,6 +125,16 @@ class Writer:
             yield from map(self.insert, self.random.sample([*KEYS][:2] * 3, self.random.randrange(4)))
         else:
             yield "TRUNCATE teams, members, shifts, notes RESTART IDENTITY"
+
+    def click(self, team):
+        """Yield the commits with which an application deletes a team: some children first, and the rest by cascade."""
+        members = f"SELECT id FROM members WHERE team = {team}"
+        for table, condition in (("notes", f"member IN ({members})"), ("shifts", f"member IN ({members})")):
+            for _ in range(self.random.randrange(3)):
+                yield f"DELETE FROM {table} WHERE {condition} AND {self.some('member, day')}"
+        for _ in range(self.random.randrange(3)):
+            yield f"DELETE FROM members WHERE id = ({members} ORDER BY id LIMIT 1)"
+        yield f"DELETE FROM teams WHERE id = {team}"
 
 
 def script(statements_by_schema):
@@ -230,3 +241,33 @@ def test_undo_equals_the_model(shop):
     for name in truncating:
         ((number,),) = shop.sql(f"INSERT INTO {name}.teams (name) VALUES ('next') RETURNING id")
         assert number > max(int(key) for (key,) in before[name]["teams"])
+
+
+def test_restore_of_rows_equals_the_model(shop):
+    writer = Writer(f"{SEED} rows")
+    shop.write(TABLES)
+    shop.write(script({"public": writer.fill(scale=6)}))
+    take_backup(shop.cluster)
+    teams = writer.random.sample(range(1, 25), 12)
+
+    def delete(chosen):
+        """Delete teams, and return the states before and after, and the command for their rows."""
+        before = state(shop, "public")
+        shop.write("; ".join(f"BEGIN; {each}; COMMIT" for team in chosen for each in writer.click(team)))
+        return before, state(shop, "public"), ["restore", "rows", "teams", "--where", f"id IN {tuple(chosen)}", "--yes"]
+
+    before, after, command = delete(teams[:6])
+    shop.write(f"UPDATE teams SET stock = stock + 1 WHERE {writer.some()}; {MIGRATION}")
+    writer.counter = "seats"
+    expected = model.undo(RULES, migrated(before), migrated(after), state(shop, "public"))
+    shop.haop(*command)
+    assert state(shop, "public") == expected.state
+
+    ((target,),) = shop.sql("SELECT clock_timestamp()::text")
+    before, after, command = delete(teams[6:])
+    (taken, *_) = (row["email"] for key, row in before["members"].items() if key not in after["members"])
+    shop.write(script({"public": [writer.insert("members", email=taken[1:])]}))
+    shop.write(script({"public": [writer.any(is_later=True) for _ in range(12)]}))
+    expected = model.undo(RULES, before, after, state(shop, "public"))
+    shop.haop(*command, "--to-time", target, "--skip-conflicts", code=3)
+    assert state(shop, "public") == expected.state
