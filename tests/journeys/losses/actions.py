@@ -173,7 +173,7 @@ def _base_backups(objects: dict[str, int]) -> list[str]:
 
 
 def _of_restic(folder: str, objects: dict[str, int]) -> list[str]:
-    return [name for name in objects if f"{_SNAPSHOTS}{folder}/" in name]
+    return [name for name in objects if _SNAPSHOTS in name and f"/{folder}/" in name]
 
 
 # Each lasts until the end of its step.
