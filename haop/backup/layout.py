@@ -49,6 +49,7 @@ _ENTRIES = {
     "offsite.backups": _Entry.HISTORY,  # the newest backup in the store
     "offsite.stored": _Entry.HISTORY,  # the objects that the store had at the last look (offsite_review.sh)
     "offsite.entry": _Entry.HISTORY,  # the last entry that this cluster has written to the store's journal
+    "offsite.complete": _Entry.HISTORY,  # the time up to which the last upload has all WAL
     "offsite.position": _Entry.HISTORY,  # the timeline and the LSN up to which the last upload has all WAL
     "offsite.lacking": _Entry.HISTORY,  # the first object that a restore from the store would miss
     "offsite.unmendable": _Entry.HISTORY,  # backups that the store cannot get whole; a full one has to follow

@@ -40,4 +40,4 @@ def of_store(report: Health, now: datetime) -> RestoreLimit:
         return RestoreLimit(Reach.GAP)
     if not (archived := _here(report, now).until) or report.offsite_synced_at > now:
         return UNKNOWN_LIMIT
-    return RestoreLimit(Reach.POINT_IN_TIME, min(archived, report.offsite_synced_at))
+    return RestoreLimit(Reach.POINT_IN_TIME, min(archived, report.offsite_until or archived))

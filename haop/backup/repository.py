@@ -234,7 +234,8 @@ class Health:
     is_cut_off: bool = False  # there are backups, and none is restorable
     gaps: tuple[ArchiveGap, ...] = ()  # the oldest first
     reinitialised: bool = False  # within the last week, although the cluster had an archive before
-    offsite_synced_at: datetime | None = None  # the offsite store is complete up to this time
+    offsite_synced_at: datetime | None = None  # the store has all WAL that the archive had at this time
+    offsite_complete_at: datetime | None = None  # the value of `current` at that upload
     offsite_backup: str = ""  # the newest backup in the offsite store
     offsite_error: str | None = None  # why a later offsite backup failed
     offsite_error_since: datetime | None = None
@@ -252,6 +253,12 @@ class Health:
     conflict: str | None = None  # why this cluster must not write to the repository
     displaced: tuple[str, ...] = ()  # other clusters that wrote to it; their files are in `displaced/`
     second_writer: tuple[datetime, str] | None = None  # another cluster's last write to the store, and its lineage
+
+    @property
+    def offsite_until(self) -> datetime | None:
+        """The time up to which the offsite store has the commits. The archive may have been behind at an upload."""
+        archived = self.current if self.has_sent_all_commits else self.offsite_complete_at or self.current
+        return self.offsite_synced_at and min(self.offsite_synced_at, archived or self.offsite_synced_at)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -484,6 +491,8 @@ def _offsite_health(words: Sequence[str]) -> dict[str, Any]:
     match words:
         case [key, at] if key == _OFFSITE_SYNCED:
             fields = {"offsite_synced_at": _parse_time(at)}
+        case ["sent", at]:
+            fields = {"offsite_complete_at": _parse_time(at)}
         case [key, at, *error] if key == _OFFSITE_ERROR:
             fields = {"offsite_error": " ".join(error), "offsite_error_since": _parse_time(at)}
         case [key, at, name] if key == _SECOND_WRITER:

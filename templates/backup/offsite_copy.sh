@@ -34,6 +34,7 @@ copy_changes() {
     fi
     write_status copied "$copied_until" || true
     if [ "$archived" != "$copied_position" ]; then write_status position "$archived" && copied_position=$archived; fi
+    if [ "$archived_at" ]; then write_status complete "$archived_at" || true; fi
     rm -f "$repository/offsite.failed-copy_wal"  # before format 10
     if [ -f "$state/awaits_wal" ]; then rm -f "$state/awaits_wal" "$state/paused.copy_backups"; fi
     if [ "$said" ]; then rm -f "$state"/paused.*; fi  # the store answers again

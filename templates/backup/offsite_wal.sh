@@ -39,10 +39,11 @@ copy_wal() {
     review_line
 }
 
-read_archived() {  # sets archived: the timeline and the LSN up to which the repository has all of the primary's WAL
-    archived=
-    if [ -f "$repository/current" ] && [ ! -L "$repository/current" ]; then read -r _ archived <"$repository/current" || true; fi
+read_archived() {  # sets archived: the timeline and the LSN up to which the repository has all of the primary's WAL; archived_at: when
+    archived='' archived_at=''
+    if [ -f "$repository/current" ] && [ ! -L "$repository/current" ]; then read -r archived_at archived <"$repository/current" || true; fi
     case $archived in *[!0-9A-F/\ ]*) archived= ;; esac
+    case $archived_at in *[!0-9.]*) archived_at= ;; esac
 }
 
 find_new_wal() {  # sets segment, the partial one, and offset, of its new bytes; lists the other new files in $state/wal.due

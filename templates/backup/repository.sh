@@ -166,6 +166,7 @@ health() {
     print_labelled conflict "$conflict"
     for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
     print_labelled copied "$repository/offsite.copied"
+    print_labelled sent "$repository/offsite.complete"
     print_labelled elsewhere "$repository/offsite.backups"
     for name in lacking deleted; do print_labelled "$name" "$repository/offsite.$name"; done
     print_unsent

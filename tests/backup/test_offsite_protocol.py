@@ -129,6 +129,12 @@ def methods(store, first, step):
     return [method for method, _, _ in store.requests]
 
 
+def test_upload_records_up_to_when_the_archive_was_complete(machine):
+    (first := machine()).put("current", "1767225700.5 1 0/100060\n")
+    first.start()
+    assert (first.home / "offsite.complete").read_text() == "1767225700.5\n"
+
+
 def test_only_new_wal_is_uploaded_and_no_object_twice(machine, store):
     store.locked = True
     first, partial, content = machine(), f"wal/{segment(2)}.partial", wal(300_000)

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from haop.backup import limits
 from haop.backup.records import OffsiteDrill
 from haop.backup.repository import parse_health
 from haop.backup.store import findings
@@ -32,6 +33,14 @@ def finding(code, node=None):
 
 def verdict(**changes):
     return judge(Evidence(**{"report": report(STORED), "store": "present", "drill": PASSED, **changes}), NOW)
+
+
+@pytest.mark.parametrize(
+    ("text", "until"), [("sent 9900", 9900), ("sent 9900;unsent none", 9950), ("sent 20000", 9950)]
+)
+def test_store_is_promised_only_what_the_archive_had_at_the_last_upload(text, until):
+    """After a failover or on a slow disk, the archive may catch up just after an upload."""
+    assert limits.of_store(report(f"{STORED};{text}"), NOW).until.timestamp() == until
 
 
 def test_a_restore_of_this_store_is_a_proof_with_its_date():
@@ -91,6 +100,7 @@ def test_no_has_its_reason_and_outweighs_an_earlier_proof(changes, why):
         pytest.param(f"{LOCAL};copied 5000;unsent 1970-01-01T02:46:20.0", "0/200", 20, id="one commit after a pause"),
         pytest.param(f"{LOCAL};copied 9700;unsent 1970-01-01T02:00:00.0", "0/200", 300, id="that commit was sent"),
         pytest.param(f"{LOCAL};copied 9600", "0/200", 400, id="several segments"),
+        pytest.param(f"{LOCAL};copied 9950;sent 9600", "0/200", 400, id="the archive was behind at the upload"),
         pytest.param("current 9000 1 0/200;copied 9990;unsent none", "0/300", 1000, id="the archive is stalled"),
         pytest.param("current 20000 1 0/200;copied 20000", "0/300", None, id="the clock was set back"),
         pytest.param(LOCAL, "0/200", None, id="nothing was uploaded"),

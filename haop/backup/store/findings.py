@@ -20,15 +20,14 @@ def lag(report: Health, written: Lsn | None, now: datetime) -> timedelta | None:
 
     `written` is the primary's position. Without a primary, the archive has the newest commit that haop knows.
     """
-    if not (report.offsite_synced_at and report.current):
+    if not ((stored_until := report.offsite_until) and report.current):
         return None
     if report.has_sent_all_commits:
         if not written or (report.received and written <= report.received[1]):
             return timedelta()
         since = report.current  # the archive may lack a later commit
     else:
-        since = min(report.offsite_synced_at, report.current)
-        since = max(since, report.first_unsent_commit or since)
+        since = max(stored_until, report.first_unsent_commit or stored_until)
     return max(now - since, timedelta()) if since - now < _MAX_LAG else None  # the clock was set back
 
 

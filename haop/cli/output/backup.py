@@ -150,7 +150,7 @@ def _remarks(repository: Repository) -> Iterator[Part]:
         yield f"{repository.folder} is empty; if there is an offsite store: haop backup list --offsite"
     elif not repository.ranges:
         yield "nothing can be restored yet; to take a backup now: haop backup"
-    if copied := repository.health.offsite_synced_at:
+    if copied := repository.health.offsite_until:
         newest = (
             f"backups until {repository.health.offsite_backup}" if repository.health.offsite_backup else "no backup yet"
         )
