@@ -120,6 +120,11 @@ def test_lag_is_the_age_of_the_oldest_missing_commit_and_alerts_at_five_minutes(
         ("lacking 9700 backups", [("offsite-incomplete", "HaopFinding")]),
         ("deleted 9000 again README.txt", [("offsite-objects-deleted", "HaopOffsiteObjectsDeleted")]),
         (f"deleted 9000 lost backups/{FIRST}", [("offsite-objects-deleted", "HaopOffsiteObjectsDeleted")]),
+        ("elsewhere ;lacking 9000 backups", []),  # a long first upload
+        (
+            "elsewhere ;lacking 9000 backups;deleted 9002 lost backups/1",
+            [("offsite-incomplete", "HaopFinding"), ("offsite-objects-deleted", "HaopOffsiteObjectsDeleted")],
+        ),
         ("deleted -700000 again README.txt", []),
     ],
 )

@@ -31,6 +31,12 @@ def lag(report: Health, written: Lsn | None, now: datetime) -> timedelta | None:
     return max(now - since, timedelta()) if since - now < _MAX_LAG else None  # the clock was set back
 
 
+def incomplete_since(report: Health) -> datetime | None:
+    """Return since when the store lacks what a restore needs; None also while it awaits its very first backup."""
+    since, deleted = report.offsite_lacks_since, report.offsite_deleted
+    return since if since and (report.offsite_backup or (deleted and deleted.found_at > since - _MENDING)) else None
+
+
 def lacking(report: Health) -> str:
     """Return what a restore from the store would miss, as a sentence."""
     match report.offsite_lacks.partition("/"):
@@ -52,7 +58,7 @@ def assess(report: Health, written: Lsn | None, now: datetime) -> Iterator[Findi
             + (f": {report.offsite_error}" if report.offsite_error else ""),
             hint=f"see why: {LOGS}",
         )
-    if report.offsite_backup and report.offsite_lacks_since and abs(now - report.offsite_lacks_since) >= _MENDING:
+    if (since := incomplete_since(report)) and abs(now - since) >= _MENDING:
         yield Finding(
             code="offsite-incomplete",
             severity=Severity.ERROR,
@@ -65,7 +71,7 @@ def assess(report: Health, written: Lsn | None, now: datetime) -> Iterator[Findi
         when = f"at {deleted.found_at.astimezone(UTC):%F %T} UTC"
         message = (
             f"{deleted.path} is lost: {when} it was gone from the offsite store, and the repository had no whole "
-            "copy; the backups that need it cannot be restored, and a new full backup has to replace them"
+            "copy; the backups that need it cannot be restored; if the newest is one, a full backup has to follow"
             if deleted.is_lost
             else f"{when} objects were gone from the offsite store, such as {deleted.path}; they are uploaded "
             "again; does a lifecycle rule delete them?"

@@ -9,7 +9,7 @@ from haop.backup import limits
 from haop.backup.config import Archive, Offsite
 from haop.backup.records import OffsiteDrill
 from haop.backup.repository import Health
-from haop.backup.store.findings import LOGS, lacking, lag
+from haop.backup.store.findings import LOGS, incomplete_since, lacking, lag
 from haop.model.finding import Finding, Gap, Severity
 from haop.model.hint import Hint
 from haop.model.lsn import Lsn
@@ -85,10 +85,10 @@ def _of_database(report: Health | None, now: datetime) -> Iterator[Obstacle]:
         yield "no backup can be restored yet", "haop backup"
     elif report.offsite_error:
         yield report.offsite_error, LOGS
+    elif incomplete_since(report):
+        yield lacking(report), LOGS
     elif not (report.offsite_backup and report.offsite_synced_at):
         yield "the first backup and its WAL have not arrived in the offsite store", LOGS
-    elif report.offsite_lacks:
-        yield lacking(report), LOGS
     elif (reach := limits.of_store(report, now).reach) is Reach.GAP:
         yield "the WAL after the offsite store's newest backup has a gap", LOGS
     elif reach is not Reach.POINT_IN_TIME:

@@ -9,7 +9,7 @@ from rich.table import Table
 from haop.backup.files.records import Status
 from haop.backup.previous_version import copy_command
 from haop.backup.repository import Backup, Lineage, Repository, local_time
-from haop.backup.store.findings import lacking
+from haop.backup.store.findings import incomplete_since, lacking
 from haop.cli.output import Part, Result, styled
 from haop.model.text import elapsed, size
 
@@ -155,5 +155,5 @@ def _remarks(repository: Repository) -> Iterator[Part]:
             f"backups until {repository.health.offsite_backup}" if repository.health.offsite_backup else "no backup yet"
         )
         yield f"in the offsite store: {newest}, WAL until {local_time(copied)}"
-        if repository.health.offsite_backup and repository.health.offsite_lacks:
+        if incomplete_since(repository.health):
             yield f"but {lacking(repository.health)}"
