@@ -15,15 +15,19 @@ print_unsent() {
     if [ "$sent_timeline $sent_lsn" = "$archived" ]; then echo 'unsent none'; else (first_commit_after "$sent_timeline" "$sent_lsn") 2>/dev/null || true; fi
 }
 
-first_commit_after() {  # timeline, LSN. Reads only the segment that is being received
+first_commit_after() {  # timeline, LSN. Reads only the segment that is being received, and the one that a backup may have ended
     segment_size
-    name=$(segment_name "$1" "$(position "$2")")
-    if [ "$name.partial" != "$(segments | tail -n 1)" ] || [ ! -f "$wal/$name.partial" ]; then return; fi
+    name=$(segment_name "$1" "$(position "$2")") last=$(segments | tail -n 1 | sed -n 's/[.]partial$//p')
+    if [ ! -f "$wal/$last.partial" ]; then return; fi
     work=$(mktemp -d /tmp/haop.XXXXXX) || return
-    ln -s "$wal/$name.partial" "$work/$name"
+    trap 'rm -rf "$work"' EXIT
+    ln -s "$wal/$last.partial" "$work/$last"
+    if [ "$name" != "$last" ]; then
+        [ "$size" -le 16777216 ] && [ "$last" = "$(segment_name "$1" "$(($(position "$2") + size))")" ] &&
+            file=$(stored_path "$wal/$name") && unpack "$file" >"$work/$name" || return
+    fi
     # Any record shows that the WAL could be read.
-    "${bin}pg_waldump" --path "$work" --start "$2" "$name" | awk "$transaction_end"'
+    "${bin}pg_waldump" --path "$work" --start "$2" "$name" "$last" | awk "$transaction_end"'
         is_transaction_end() && text ~ /^COMMIT/ { commit = iso(at); exit }
         END { if (NR) print "unsent", commit ? commit : "none" }'
-    rm -rf "$work"
 }

@@ -357,6 +357,9 @@ def test_status_follows_the_store_through_commits_and_a_lost_backup(shop, store,
     shop.runtime.stop("offsite")
     support.sql(shop, support.primary_of(shop), "CHECKPOINT")
     assert verdict().lag_seconds == 0, "a checkpoint is no commit"
+    support.sql(shop, support.primary_of(shop), "SELECT pg_switch_wal()")
+    support.sql(shop, support.primary_of(shop), "CHECKPOINT")
+    assert verdict().lag_seconds == 0, "nor is a new segment"
     before = time_between_commits()
     write(shop, 11, 11)
     assert 0 < verdict().lag_seconds <= (time_between_commits() - before).total_seconds()

@@ -200,6 +200,7 @@ def test_lost_objects_are_reported_and_the_files_stored_again(files, store, part
 
 
 def test_what_is_left_of_an_earlier_repository_is_restored(files, store):
+    files.mount = replace(files.mount, is_data=True)  # only those get the uploads of the following snapshot
     first, whole = files.take().snapshot, {*store.contents(f"{BUCKET}/shop")}
     write(files.folder / "second", "text")
     second = files.take(Inspect(first)).snapshot
