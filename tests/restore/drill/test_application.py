@@ -185,11 +185,11 @@ def test_interrupted_drill_leaves_nothing(stack, number):
 
 def test_drill_yields_to_a_real_restore(stack):
     orders = stack.orders()
-    stack.haop("restore-point", "before")
+    before = stack.sql("SELECT pg_current_wal_insert_lsn()")
     stack.write()
     stack.docker("stop", f"{stack.project.name}-offsite-1")  # so that the drill still waits
     with support.committed(stack.folder, in_maintenance(stack)) as process:
-        stack.haop("restore", "cluster", "--to-name", "before", "--yes", code=None)
+        stack.haop("restore", "cluster", "--to-lsn", before, "--yes", code=None)
         report = support.report_of(process, 5)
 
     assert "haop restore is running" in report["caveat"]
