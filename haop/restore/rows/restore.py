@@ -47,7 +47,7 @@ class Plan:
     size: int  # of the live tables, in bytes
     before: Recovery
     after: Recovery
-    nearby: Nearby | None
+    nearby: Nearby
     earlier: Sequence[EarlierUndo]  # of the same commits
 
     @property
@@ -57,8 +57,7 @@ class Plan:
 
     def doubts(self) -> Iterator[Remark]:
         """Yield what belongs to the mistake, or may, and will not return."""
-        if self.nearby:
-            yield self.nearby.remark(self.scope)
+        yield from self.nearby.remarks(self.scope)
         if self.scope.unlinked:
             yield large_objects.unlinked(self.scope.unlinked, self.scope)
         if parts := ", ".join(self.scope.lost_parts):
@@ -92,7 +91,7 @@ def plan(cluster: Cluster, request: Request, checks: Preflight, progress: Progre
             _require_parents(chosen, description.tables)
             ((size,),) = link.execute(_SIZE, [[each.oid for each in description.tables]])
             marks = earlier.marks(link)
-        beside = None
+        beside = Nearby()
         if chosen.deleted:
             own = chosen.with_earlier_oids(chosen.tables)
             beside = nearby.find(cluster, chosen.database, chosen.began, chosen.ended, own, progress=progress)

@@ -33,7 +33,7 @@ def offer(*others, **fields):
         for second, table in sorted([*others, (50, "u")])
     ]
     found = choose(iter(changes), NOW, NOW, {ord("u")})
-    return found and found.remark(WORK).hint.partition("haop undo ")[2]
+    return next((each.hint.partition("haop undo ")[2] for each in found.remarks(WORK)), None)
 
 
 def test_run_of_deletes_ends_at_a_pause():
@@ -45,6 +45,12 @@ def test_routine_deletes_of_another_table_are_left_out():
     queue = [(second, "q") for second in range(1, 99, 2)]
     assert offer(*queue) is None
     assert offer(*queue, (48, "a")) == "0/48..0/50 --only-deletes --table s.a --table s.u"
+
+
+def test_update_that_leads_up_to_the_deletes_is_offered_unless_the_table_is_updated_anyway():
+    assert offer((49, "u"), kind=Kind.UPDATED) == "0/49"
+    assert offer((20, "u"), (49, "u"), kind=Kind.UPDATED) is None
+    assert offer((49, "u"), (70, "u"), kind=Kind.UPDATED) is None
 
 
 @pytest.mark.parametrize("fields", [{"kind": Kind.UPDATED}, {"is_repair": True}, {"undone": True}])
