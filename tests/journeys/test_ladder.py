@@ -138,7 +138,7 @@ def lose_the_machine_on_paper(journey):
         return run(f'docker compose exec -T db psql -U miniflux -d haop_maintenance -XAtqc "{statement}"')
 
     report = drill(journey.machine.folder, sql, lambda: run(f"docker restart {journey.cluster}-offsite-1"))
-    tables = journey.check.sql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")
+    tables = journey.check.sql("SELECT count(*) FROM pg_stat_user_tables")
     assert (report["verdict"], report["method"], report["tables"]) == ("passed", "restore", int(tables))
     assert report["sampled_files"] >= 2  # the Compose file and the notes
 
