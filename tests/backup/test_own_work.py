@@ -100,13 +100,13 @@ def test_a_refused_undo_and_a_move_back_leave_no_mistake(shared):
     shop = Database(shared, "shop", "shop")
     shop.write("CREATE TABLE notes (id int PRIMARY KEY, old int); INSERT INTO notes VALUES (1)")
     mistake = shop.commit("DELETE FROM notes")
-    shop.write("ALTER TABLE notes ADD new int")
+    shop.write("ALTER TABLE notes DROP id, ADD new int PRIMARY KEY")
     shop.write("CREATE TABLE tags (id serial PRIMARY KEY); CREATE TABLE links (tag int REFERENCES tags)")
     names.record(shared)
     drop = shop.commit("DROP TABLE tags CASCADE")
     since = datetime.now(UTC)
     postpone_periodic_names(shared)
-    assert "had other columns" in shop.refusal(mistake)
+    assert "did not have the column new of today's key" in shop.refusal(mistake)
     Prepared(shop, shop.haop("restore", "--table", "tags", "--before", drop)).run()
     assert listed(shop, since) == []
 
