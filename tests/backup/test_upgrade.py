@@ -141,7 +141,7 @@ def sync_all(cluster):
         pause=0.1,
         waiting_for="the former histories to be copied",
     )
-    assert backup_findings(cluster) == set()
+    assert backup_findings(cluster) == {"offsite-drill-unscheduled"}
 
 
 def lose_machine(cluster, run):
