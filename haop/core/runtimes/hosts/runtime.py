@@ -420,9 +420,11 @@ class HostsRuntime(Runtime):
 
     def down(self, *, volumes: bool, report: Callable[[str], None]) -> None:
         """Remove the containers of each host; with `volumes`, their volumes."""
+        from haop.clients.docker import file_workers  # noqa: PLC0415 - takes 150 ms, only needed to talk to Docker
 
         def remove(stack: HostStack) -> None:
             faults.clear(stack)
+            file_workers.remove_all(stack.containers)  # such as a timer, which no Compose file has
             stack.remember_etcd()
             stack.compose.run("down", *(["--volumes"] if volumes else []), report=report)
 
