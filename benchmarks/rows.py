@@ -5,7 +5,6 @@ python -m benchmarks.rows [ROWS ...]     # figures are recorded only for the def
 Each of the three tables has so many rows. The customer is deleted in three commits, with ten orders and ten payments.
 """
 
-import json
 import statistics
 import sys
 
@@ -31,7 +30,6 @@ _TABLES = """
 _CHECKSUM = " UNION ALL ".join(
     f"SELECT sum(hashtext(whole::text)) FROM {name} AS whole" for name in ("customers", "orders", "payments")
 )
-# All that a command writes to the primary's disk for good, also what it drops again.
 _WAL = "SELECT pg_current_wal_insert_lsn() - '0/0', pg_database_size(current_database())"
 _ROUNDS = 3
 
@@ -55,8 +53,8 @@ def measure(cluster: Cluster, rows: int) -> dict[str, Cell]:
         link.execute(_TABLES.format(rows=rows))
         link.execute("VACUUM ANALYZE customers, orders, payments")
         before = link.execute(_CHECKSUM).fetchall()
+        take_backup(cluster, full=True)
         for customer, side in enumerate(["target", "no target"] * _ROUNDS, 7):
-            take_backup(cluster, full=True)  # else a side would replay the load of the one before
             ((time,),) = link.execute("SELECT clock_timestamp()::text")
             for table, column in ("payments", "customer"), ("orders", "customer"), ("customers", "id"):
                 link.execute(f"DELETE FROM {table} WHERE {column} = {customer}")
@@ -71,13 +69,13 @@ def measure(cluster: Cluster, rows: int) -> dict[str, Cell]:
                 raise SystemExit("the customer has not come back")
             seconds[side].append(run.seconds)
             memory, disk = max(memory, run.peak_mib), max(disk, int(later_wal - wal) + later_size - size)
-            if target:
-                settle(cluster)
-                restore = haop(cluster, "restore", "table", "customers", *target, "--yes", "--json")
-                if not json.loads(restore.output)["outcome"]["complete"]:
-                    raise SystemExit("the table has not come back")
-                seconds["table"].append(restore.seconds)
-                link.execute(f"DROP SCHEMA {restore.schema} CASCADE")
+        for _ in range(_ROUNDS):  # last, or the other sides would read the WAL of these loads
+            settle(cluster)
+            restore = haop(cluster, "restore", "table", "customers", "--to-time", time, "--yes", "--json")
+            seconds["table"].append(restore.seconds)
+            if link.execute(f"SELECT count(*) FROM {restore.schema}.customers").fetchall() != [(rows,)]:
+                raise SystemExit("the table has not come back")
+            link.execute(f"DROP SCHEMA {restore.schema} CASCADE")
     medians = {side: statistics.median(each) for side, each in seconds.items()}
     ratios = {f"{side} ratio": medians[side] / medians["table"] for side in ("target", "no target")}
     return {**medians, **ratios, "disk": disk / 2**20, "memory": memory}

@@ -108,7 +108,7 @@ def _time_before(found: Repository, commit: Commit) -> datetime:
 def _names_and_contents(service: BackupService, since: datetime) -> tuple[list[NameList], Repository]:
     # The names come first: a list is of use only if the WAL up to it is archived.
     printed = service.run("names", "print", f"{since.astimezone(UTC):%Y%m%dT%H%M%SZ}").splitlines()
-    return names.parse(printed), _contents(service, has_primary="recorded" in printed[:1])
+    return names.parse(printed), contents(service, has_primary="recorded" in printed[:1])
 
 
 def _present_tables(lists: Sequence[NameList]) -> Mapping[int, Mapping[TableName, int]]:
@@ -122,7 +122,8 @@ def _present_tables(lists: Sequence[NameList]) -> Mapping[int, Mapping[TableName
     return tables
 
 
-def _contents(service: BackupService, *, has_primary: bool) -> Repository:
+def contents(service: BackupService, *, has_primary: bool) -> Repository:
+    """Return the repository's contents; with a primary, after a short wait for its last commit."""
     found = service.read()
     if has_primary and not found.health.complete:
         with suppress(DeadlineExceeded):  # the listing names the missing period

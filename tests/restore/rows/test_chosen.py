@@ -3,7 +3,9 @@
 import json
 import re
 import shlex
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -145,6 +147,32 @@ def test_a_loop_over_matching_rows_is_found_from_its_first_commit(shop):
     in_turn(shop, *(f"DELETE FROM entries WHERE id = {n}" for n in range(24, 0, -2)))
     restore(shop, "entries", "feed = 1")
     assert shop.rows(*OF_FEEDS) == expected
+
+
+@newest
+def test_a_customer_returns_among_continuing_writes_and_deletes(shop):
+    shop.write(RENTALS + "; CREATE TABLE job (id int PRIMARY KEY)")
+    take_backup(shop.cluster)
+    shop.write("INSERT INTO rental VALUES (100, 7); INSERT INTO payment VALUES (100, 1, 7, 100)")
+    expected, is_done = shop.rows(*OF_RENTALS), threading.Event()
+
+    def write():
+        while not is_done.wait(0.1):
+            in_turn(shop, "INSERT INTO rental VALUES (200, 2); INSERT INTO job VALUES (1)", "DELETE FROM job")
+            shop.write("DELETE FROM rental WHERE id = 200")
+
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        try:
+            time.sleep(1)
+            delete_customer(shop, 7)
+            time.sleep(2 * PAUSE + 1)  # until the deletes of jobs are seen to go on
+            screen = restore(shop, "customer", "name = 'customer 7'")
+        finally:
+            is_done.set()
+        writing.result()
+    assert "public.job lost rows in the same seconds" in screen
+    assert shop.rows(*OF_RENTALS) == expected
 
 
 @newest

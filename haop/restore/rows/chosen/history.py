@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from itertools import chain
 
+from haop.backup.changes import listing
 from haop.backup.service import BackupService
 from haop.core.cluster import Cluster
 from haop.errors import NoPrimary
@@ -38,7 +39,8 @@ def find(
         raise NoPrimary("no primary", hint="leave out --where; to see what is wrong: haop status")
     with session(cluster, primary.endpoint, database) as link:
         question = ask(link, database, table, condition)
-    with closing(Search(service, service.read(), question, progress)) as search:
+    found = listing.contents(service, has_primary=True)
+    with closing(Search(service, found, question, progress)) as search:
         backups = search.backups
         search.look_around(next((each for each in backups if each.ended <= since), backups[-1]), is_for_all=True)
         search.before(END)

@@ -20,6 +20,7 @@ from haop.model.lsn import Lsn
 
 END = 2**63 - 1  # later than any position
 _OFFSETS = 65536  # of a block, in a place
+_MARGIN = 4 * 2**20  # of WAL before a position, for the commits that have run up to it
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _SCHEMA = """
@@ -120,7 +121,7 @@ class Journal:
         return Histories(self._found).commit(Lsn(lsn), self._found.history.timeline_at(Lsn(lsn)))
 
     def extend(self, position: int) -> None:
-        """Read the WAL from the segment before a position on, unless that is done.
+        """Read the WAL from a little before a position on, unless that is done.
 
         Raises:
             HaopError: the backup service has failed.
@@ -135,10 +136,11 @@ class Journal:
         self._records.executescript(_SCHEMA)
         for wal in choice.wal_runs(found, found.history):
             if wal.segments and wal.segments[0][1] <= position // size <= wal.segments[-1][1]:
-                self.since = max(wal.start.position, (position // size - 1) * size)
-                part = start.with_open_transactions(self._service, wal, self.since, size)
-                end, received = self._read(part), found.health.received
-                self.is_whole = bool(found.health.complete and received and end >= received[1] and not wal.gap)
+                opened = start.with_open_transactions(self._service, wal, position, size).start
+                before = Lsn(max(position - _MARGIN, 0) // size * size)  # a switched segment ends in zeros
+                part = start.starting_at(wal, max(wal.start, min(opened, before)), size)
+                lacks_end = choice.lost_tail_reason(found, part, self._read(part))
+                self.is_whole = found.health.complete and not (wal.gap or lacks_end)
         self._records.executescript(_INDEXES)
 
     def _read(self, wal: choice.WalRun) -> Lsn:

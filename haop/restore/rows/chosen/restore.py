@@ -73,10 +73,10 @@ class Planner:
             raise Refused("restore which rows?", hint='give a condition, as --where "id = 7"; or a target for all rows')
         self._recovery = self._target and Recovery.plan_for_running(cluster, self._target, progress)
         if self._recovery:
-            service, found = self._recovery.service, self._recovery.repository
-        else:
+            service = self._recovery.service
+        if not (self._recovery and (found := self._recovery.repository).health.complete):
             with progress.step("read the WAL"):
-                found = service.read()
+                found = listing.contents(service, has_primary=True)
         self.search = Search(service, found, self.question, progress)
         self._state: State | None = None
 
