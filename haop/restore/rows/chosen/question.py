@@ -51,8 +51,8 @@ def ask(link: BoundedConnection, database: str, table: str, condition: str, colu
     require_name(condition)
     shown = format_table_name(name)
     if not (found := link.execute(query("restore/rows/chosen/table"), name).fetchone()):
-        command = shlex.join(["haop", "restore", "table", shown])
-        hint = Hint(f"check the spelling, the case and the schema; if it was dropped: {command}", "restore")
+        command = Hint(shlex.join(["haop", "restore", "table", shown]), "restore")
+        hint = "check the spelling, the case and the schema; if it was dropped: " + command
         raise Refused(f"the database {database} has no table {shown}", hint=hint)
     oid, kind, database_oid, has_lost_a_column, files, connected = found
     if kind not in {"r", "p"} or not (members := describe(link, [oid]).tables):
