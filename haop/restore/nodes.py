@@ -72,13 +72,13 @@ def instead_of(request: ClusterRequest, cluster: Cluster) -> NodesRequest | None
     container = cluster.runtime.state(NODE) if cluster.project.spec.container else None
     is_absent = not container or container.state is State.ABSENT
     if not (request.has_target or (are_lost and is_absent)):
-        hint = (
+        hint: str = (
             "find the commit of the mistake: haop backup changes; then give one of --before, --to-time, --to-name, "
             "--to-lsn and --latest"
         )
         if container and (is_absent or container.other_data):
-            hint = "if the container has lost its data, bring the last commit back: haop restore cluster --latest"
-        raise Refused("restore to which moment?", hint=f"{hint}; what is possible: haop backup list")
+            hint = Hint("if the container has lost its data: haop restore cluster --latest", "restore")
+        raise Refused("restore to which moment?", hint=hint + "; what is possible: haop backup list")
     if are_lost:
         return NodesRequest(source=source, skips_ids=request.keeps_sequences is not False, dry_run=request.dry_run)
     if source.lineage or source.store_time:
