@@ -63,7 +63,9 @@ repeat_each_minute() {  # a function; returns when the line is lost
             read_clock
             due=$((centiseconds + 100 * $(retry_delay "$1" "$failures")))
         fi
-        while read_clock && [ "$centiseconds" -lt "$due" ] && [ -f "$state/paused.$1" ] && [ ! -f "$state/lost" ]; do sleep 2; done
+        { print_ticks 2 & } | while read_clock && [ "$centiseconds" -lt "$due" ] && [ -f "$state/paused.$1" ] && [ ! -f "$state/lost" ]; do
+            read -r _ || sleep 2
+        done
     done
 }
 

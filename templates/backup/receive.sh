@@ -9,8 +9,10 @@ receive() {
     if [ "$(cat "$repository/version" 2>/dev/null)" = "$major" ]; then init_repository rewrite_readme; else init_repository; fi
     rewrite_former_readmes 2>/dev/null || true
     rm -rf "$repository/trial" "$conflict" 2>/dev/null || true
-    while sleep 10 && script_is_running; do sh "$0" tend || true; done &
-    while sleep 30 && script_is_running; do sh "$0" try due 2>/dev/null || true; done &
+    repeat_tend &
+    while sleep 30 && script_is_running; do
+        if is_recent "$repository/scheduled" 60; then sh "$0" try due 2>/dev/null || true; fi
+    done &
     if [ "$any_receiver_confirms" ]; then
         while sleep 3 && script_is_running; do advance_slot || true; done &
     fi
@@ -72,17 +74,18 @@ stream() {
         log_line WARNING 'the server has ended the connection again; the disk may be slow, so the timeout is longer for ten minutes'
         receiver_options="$PGOPTIONS -c wal_sender_timeout=60s"
     fi
-    rm -f "$reconnect"
+    rm -f "$reconnect" "$idle"
     PGOPTIONS=$receiver_options "${bin}pg_receivewal" --no-password --no-loop --status-interval 1 --directory "$wal" "$@" \
         --dbname "$(conninfo read-write "$HAOP_REPLICATION_USER" '' '' "$receiver_name")" &
     receiver=$!
-    watch_folder 4<&- &
+    print_ticks 1 4<&- | watch_folder 4<&- &
     watcher=$!
     compress_wal 4<&- &
     compressor=$!
     ended_with=0
     wait "$receiver" || ended_with=$?
     kill "$watcher" "$compressor" 2>/dev/null || true
+    rm -f "$idle"
     wait "$compressor" || true  # else it could put a segment back that `prepare` moves to abandoned/
 }
 
@@ -117,8 +120,8 @@ advance_slot() {
 # Stops pg_receivewal if wal/ is deleted or replaced: it would confirm WAL to the primary that it writes to a deleted file.
 watch_folder() {  # also stops it when this script has exited, the disk has no room, or it has to reconnect
     # shellcheck disable=SC3013,SC2094 # dash and BusyBox have -ef, which starts no program and writes nothing
-    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && has_room 2>/dev/null && ! must_reconnect; do
-        sleep 1 >/dev/null 2>&1 7<&-
+    while [ "$wal" -ef /proc/self/fd/7 ] && script_is_running && { is_idle || has_room 2>/dev/null; } && ! must_reconnect; do
+        read -r _ || sleep 1 >/dev/null 2>&1 7<&-
     done 7<"$wal" || true
     kill "$receiver"
 }
@@ -144,7 +147,8 @@ compress_wal() {
             wait "$job" || true
             while read -r file && script_is_running; do compress "$file" || break; done <"$HAOP_SECRETS/compressible"
         fi
-        sleep 2 &
+        if is_idle; then pause=10; else pause=2; fi
+        sleep "$pause" &
         job=$!
         wait "$job"
     done >/dev/null 2>&1
@@ -229,9 +233,24 @@ has_records() (
     ln -s "$wal/$name.partial" "$links/$name" && "${bin}pg_waldump" --quiet --path "$links" --start "$1" --end "$2" "$name"
 )
 
-tend() {  # every ten seconds
+repeat_tend() {  # every ten seconds; each minute while the server is idle
+    skipped=0
+    while sleep 10 && script_is_running; do
+        skipped=$((skipped + 1))
+        if [ "$skipped" -lt 6 ] && is_idle && [ -e "$repository/checked" ]; then continue; fi
+        skipped=0
+        sh "$0" tend || true
+    done
+}
+
+tend() {
     if [ -f "$conflict" ]; then return; fi
     compare_received
+    if is_idle && is_recent "$repository/current" 1 && has_room 2>/dev/null; then  # `health` has confirmed it
+        run_schedule
+        return
+    fi
+    begin_idle_check
     if ! is_current; then
         if ! has_room 2>/dev/null || disk_space "$repository" | awk '{ exit !($1 < $2 / 50) }'; then prune_unattended "$HAOP_KEEP"; fi  # the disk is full
         # A receiver that is only behind may stay so for hours.
@@ -242,6 +261,7 @@ tend() {  # every ten seconds
         if renew_slots; then touch "$repository/slots"; fi
     fi
     names_can_wait "$timeline" "$written" || record_names || true
+    end_idle_check
     run_schedule
 }
 

@@ -145,8 +145,8 @@ print_labelled() {  # a word, a file: prints each line after that word. Most fil
 }
 
 health() {
-    # While a backup is taken, the service does not update the file "current".
-    if [ -z "${1:-}" ] && [ -f "$repository/current" ] && ! is_recent "$repository/current" 1; then is_current || true; fi
+    # While a backup is taken, the service does not update the file "current", and for an idle server only once a minute.
+    if [ -z "${1:-}" ] && [ -f "$repository/current" ] && { is_idle || ! is_recent "$repository/current" 1; }; then is_current || true; fi
     if [ "$confirmed" ]; then
         echo "current $confirmed"
         echo 'complete yes'

@@ -1,0 +1,57 @@
+"""When the backup service takes a protected container for idle, and then checks less often. Runs the script's functions."""
+
+import os
+
+import pytest
+
+from tests.backup.test_schedule import Backups
+
+pytestmark = pytest.mark.quick
+
+
+class Service(Backups):
+    """The service of a server whose WAL ends at 0/1000100, with a partial segment."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self._secrets, self.partial = folder, self.home / "wal" / "000000010000000000000001.partial"
+        self.partial.touch()
+        (self.home / "names").mkdir()
+        (self.home / "names" / "state").write_text("file 1 0/1000100 0/1000100 0\n")
+
+    def run(self, command):
+        files = f"idle={self._secrets}/idle last_write={self._secrets}/last_write"
+        server = "is_current() { echo asked; timeline=1 written=0/1000100; }; record_names() { :; }"
+        return super().run(f"unmanaged=yes size=1 {files}; {server}; run_schedule() {{ echo schedule; }}; {command}")
+
+    def is_idle(self):
+        return self.run("is_idle && echo yes || true") == ["yes"]
+
+
+def test_server_is_idle_after_two_checks_without_wal_and_until_the_next_write(folder):
+    service, seen = Service(folder), []
+    for _ in range(2):
+        service.run("tend")
+        seen.append(service.is_idle())
+    os.utime(service.partial, (1, 1))  # also with a clock that was set back
+    assert [*seen, service.is_idle()] == [False, True, False]
+
+
+@pytest.mark.parametrize("reason", ["is_current() { false; }", "rm -f $lists/state", "FREE=0", "unmanaged="])
+def test_server_is_not_idle_while_something_is_left_to_do(folder, reason):
+    service = Service(folder)
+    service.run(f"{reason}; received_lsn() {{ :; }}; prune_unattended() {{ :; }}; tend; tend")
+    assert not service.is_idle()
+
+
+def test_idle_server_is_asked_by_health_or_else_each_minute_and_keeps_its_schedule(folder):
+    service = Service(folder)
+    service.run("tend; tend")
+    (current := service.home / "current").touch()
+    assert (service.run("tend"), service.run("health")[0]) == (["schedule"], "asked")
+    os.utime(current, (current.stat().st_mtime - 61,) * 2)
+    assert service.run("tend") == ["asked", "schedule"]
+
+
+def test_ticks_need_no_sleep(folder):
+    assert Service(folder).run("print_ticks 0.1 | head -n 2 | wc -l") == ["2"]
