@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
@@ -279,6 +279,7 @@ class Sampler:
         self._events: dict[str, Event] = {}
         self._newest_event: str | None = None
         self._slow: SlowMetrics | None = None
+        self._backup_answers: dict[str, str] = {}  # of one refresh, which asks each service once
         self._is_outdated = True  # an event may have changed the slow metrics
         self._refresh_started_at = -_REFRESH_SECONDS
         self._refreshed_at = time.monotonic()  # the last completed refresh
@@ -340,7 +341,7 @@ class Sampler:
         ]
 
     def assessment(self) -> Assessment:
-        return status.observe(self._cluster)
+        return status.observe(replace(self._cluster, backup_answers=self._backup_answers))
 
     def _observe(self, vitals: dict[str, ServerStats]) -> ClusterStatus:
         def once() -> ClusterStatus:
@@ -419,13 +420,14 @@ class Sampler:
         """Refresh the slow metrics for the next snapshot."""
         with self._refresh_lock:
             self._refresh_started_at, self._expected_in_refresh = time.monotonic(), self._expected()
+            self._backup_answers.clear()
             try:
                 found = self.assessment()
             except (HaopError, OSError):  # Docker may be restarting: keep the previous values
                 return
             backups = self._slow.backups if self._slow else None
             with suppress(HaopError, OSError):  # backups may be disabled; an unreachable service is a finding
-                backups = backup.health(self._cluster)
+                backups = backup.health(replace(self._cluster, backup_answers=self._backup_answers))
             nodes = [node.name for node in found.status.reachable]
             before = self._slow.disks if self._slow else {}
             measured = {name: self._cluster.runtime.disk(name) for name in nodes}

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _LOOK_SECONDS, _LOOKS_FOR_A_SESSION = 2.0, 15
+_RESUBSCRIBE_SECONDS = 30.0
 
 
 def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> None:
@@ -31,8 +32,10 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
     problems = Problems()
     lifetime = Lifetime(cluster.project, lock, lambda subject, error: problems.report(subject, describe_error(error)))
     lifetime.begin(until, problems)
+    watch = _ContainerWatch(cluster, until)
     threads: dict[str, Callable[[], None]] = {
-        "container": _ContainerWatch(cluster, until).follow,
+        "container": watch.follow,
+        "events": watch.follow_events,
         "failed services": partial(failed_services.restart_until, cluster, until, problems, but=()),
         "trends": partial(_sample_trends, cluster, until),
     }
@@ -62,6 +65,11 @@ class _ContainerWatch:
         assert isinstance(cluster.runtime, ContainerRuntime)
         self._cluster, self._server, self._until = cluster, cluster.runtime.server, until
         self._start_with_rules = ""
+
+    def follow_events(self) -> None:
+        with suppress(HaopError):  # `follow` then asks Docker itself, and reports that it does not answer
+            self._server.follow_changes(self._until)
+        self._until.wait(_RESUBSCRIBE_SECONDS)
 
     def follow(self) -> None:
         """Examine the server after each start of its container, and now and then if no WAL arrives."""

@@ -5,6 +5,7 @@ receives nothing, so other data never reach the repository.
 """
 
 import json
+import math
 import threading
 import time
 from collections.abc import Mapping
@@ -25,6 +26,8 @@ from haop.steps.protect.records import EXAMINATION, ORIGIN, Examination, Origin,
 from haop.system.clock import SYSTEM_CLOCK
 
 _MAX_RETRY_SECONDS = 20.0
+_SETTLE_SECONDS = 2.0  # Docker may report a change before it shows it
+_INSPECT_SECONDS = 15.0  # without an event, in case that Docker hangs
 _DOCKER_STOP_SECONDS = 10
 _SENDER_MILLISECONDS = 3000
 _END_OTHER_DATA = {"restore", "protect --accept-data"}  # actions of the audit trail
@@ -39,6 +42,22 @@ class ProtectedServer:
         self._last = Examination()
         self._first_tried_at = self._retry_at = 0.0
         self._lock = threading.Lock()
+        self._changed_at = math.inf  # Docker's last event; infinite unless `follow_changes` runs
+        self._inspected = "", -math.inf  # the key of the last inspection, and when that began
+
+    def follow_changes(self, until: threading.Event) -> None:
+        """Follow Docker's events, so that `examine` need not ask Docker each time. Returns when they end.
+
+        Raises:
+            HaopError: Docker does not answer.
+        """
+        from haop.clients.docker.changes import container_changes  # noqa: PLC0415 - only the guard needs it
+
+        try:
+            for _ in container_changes(until):
+                self._changed_at = time.monotonic()
+        finally:
+            self._changed_at = math.inf
 
     def inspect(self) -> dict[str, Any] | None:
         """Return Docker's details of the container; None if there is none."""
@@ -59,9 +78,14 @@ class ProtectedServer:
             HaopError: Docker does not answer.
         """
         with self._lock:
+            (key, inspected_at), begun = self._inspected, time.monotonic()
+            is_unchanged = inspected_at > max(self._changed_at + _SETTLE_SECONDS, begun - _INSPECT_SECONDS)
+            if is_unchanged and not again and (stored := self.last_examination()).of == key:
+                return stored
             found, backup = self.inspect(), self.containers.inspect(Archive.name)
             hosts = client.addresses(self.containers, found) if found and is_running(found) else ()
             key = " ".join((_start_of(found), _start_of(backup), *hosts))
+            self._inspected = key, begun
             stored, now = self.last_examination(), time.monotonic()
             if stored.of == key and not again:
                 return stored
