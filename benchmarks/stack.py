@@ -57,10 +57,11 @@ class Stack:
         self.run(*self.haop, "adopt", "db", "--yes", "--first-port", str(support.free_ports(2)))
         self._require_guard()
 
-    def protect(self) -> None:
-        """Add backups, and alerts to a port of this machine."""
+    def protect(self, alerts: str = "", *, config: str = "", env: str = "") -> None:
+        """Add backups, alerts (by default to a closed port of this machine), and further lines of the two files."""
         self.run(*self.haop, "protect", "db", "--yes", f"--backup={self.folder.parent / 'backups'}")
-        lines = {"haop.toml": "[notify]", ".env": f"NOTIFY_URLS=json://127.0.0.1:{support.free_ports(1)}/"}
+        alerts = alerts or f"json://127.0.0.1:{support.free_ports(1)}/"
+        lines = {"haop.toml": f"[notify]\n{config}", ".env": f"NOTIFY_URLS={alerts}\n{env}"}
         for name, line in lines.items():
             with (self.folder / self.cluster / name).open("a") as file:
                 file.write(f"\n{line}\n")

@@ -1,0 +1,147 @@
+"""The processor time that haop adds to an idle protected stack with alerts and a store, beside the last release.
+
+The figures come from the containers' cgroups, and include the database's share. With --stacks, so many stacks of this
+checkout idle together. Afterwards each must archive a new row, and send an alert when its database stops.
+
+Needs root, git's history, and Docker on this machine's kernel.
+"""
+
+import argparse
+import os
+import sys
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import psycopg
+
+from benchmarks import stack
+from benchmarks.figures import record
+from benchmarks.stack import Stack
+from haop.system.waiting import wait_until
+from tests import support
+from tests.backup.store import BUCKET, KEY, KEY_ID, Store
+from tests.backup.test_offsite import docker_bridge
+from tests.releases import versions
+
+_SETTLE_SECONDS, _IDLE_SECONDS = 130, 300  # the offsite service needs two rounds to see that nothing is new
+_ARCHIVED = """SELECT count(*) FROM pg_stat_replication
+    WHERE application_name = 'haop_archive' AND write_lsn >= pg_current_wal_flush_lsn()"""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--stacks", type=int, default=1, help="of this checkout; figures are recorded only for 1")
+    parser.add_argument("--seconds", type=int, default=_IDLE_SECONDS, help="figures are recorded only for the default")
+    options = parser.parse_args()
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed haop has its bytecode
+    with ExitStack() as everything:
+        store, inbox = everything.enter_context(Store(docker_bridge()).running()), everything.enter_context(_inbox())
+        release = everything.enter_context(versions.released(versions.LAST))
+        pythons = {"plain": sys.executable, "release": release.python}
+        pythons |= {f"checkout{number}": sys.executable for number in range(options.stacks)}
+        sides = {}
+        for name, python in pythons.items():
+            folder = everything.enter_context(support.folder()) / f"idle{os.getpid()}{name}"
+            sides[name] = everything.enter_context(stack.running(folder, (python, "-P", "-m", "haop")))
+            if name != "plain":
+                protect(sides[name], store, inbox)
+        time.sleep(_SETTLE_SECONDS)
+        shares = idle(sides, options.seconds)
+        del sides["plain"]
+        verify([*sides.values()], inbox)
+    plain = shares.pop("plain")["db"]
+    cells = {
+        name: {**each, "db": each["db"] - plain, "added": sum(each.values()) - plain} for name, each in shares.items()
+    }
+    for name, each in cells.items():
+        print(
+            name,
+            {row: round(share, 3) for row, share in each.items()},
+            f"ratio {each['added'] / cells['release']['added']:.2f}",
+        )
+    print(f"the plain container: {plain:.3f}")
+    if (options.stacks, options.seconds) == (1, _IDLE_SECONDS):
+        record("idle", "release", cells["release"])
+        record("idle", "checkout", cells["checkout0"])
+
+
+class Inbox(ThreadingHTTPServer):
+    """Receives the alerts; `messages` has the path and the text of each."""
+
+    def __init__(self) -> None:
+        messages = self.messages = list[tuple[str, str]]()
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                messages.append((self.path, self.rfile.read(int(self.headers["Content-Length"])).decode()))
+                self.send_response(204)
+                self.end_headers()
+
+            def log_message(self, *_: object) -> None:
+                pass
+
+        super().__init__(("127.0.0.1", 0), Handler)
+
+
+@contextmanager
+def _inbox() -> Iterator[Inbox]:
+    with Inbox() as inbox:
+        threading.Thread(target=inbox.serve_forever, daemon=True).start()
+        try:
+            yield inbox
+        finally:
+            inbox.shutdown()
+
+
+def protect(side: Stack, store: Store, inbox: Inbox) -> None:
+    offsite = f'[offsite]\nstore = "s3://{BUCKET}/{side.name}"\nendpoint = "{store.url}"\nregion = "us-east-1"'
+    keys = f"OFFSITE_KEY_ID={KEY_ID}\nOFFSITE_KEY={KEY}\nOFFSITE_PASSWORD=benchmark"
+    side.protect(f"json://127.0.0.1:{inbox.server_port}/{side.name}", config=offsite, env=keys)
+
+
+def idle(sides: Mapping[str, Stack], seconds: int) -> dict[str, dict[str, float]]:
+    """Return for each stack the per cent of a core that each of its services takes."""
+    groups = {
+        (name, service): group
+        for name, side in sides.items()
+        for service in ("db", "guard", "backup", "offsite")
+        for group in side.groups(f"{side.name if service == 'db' else side.cluster}-{service}-")
+    }
+    before = {key: stack.cpu_seconds(group) for key, group in groups.items()}
+    time.sleep(seconds)
+    shares: dict[str, dict[str, float]] = {name: {} for name in sides}
+    for (name, service), group in groups.items():
+        shares[name][service] = 100 * (stack.cpu_seconds(group) - before[name, service]) / seconds
+    return shares
+
+
+def verify(sides: Sequence[Stack], inbox: Inbox) -> None:
+    """A service that has failed costs nothing, and would win."""
+    for side in sides:
+        with psycopg.connect(side.conninfo, autocommit=True) as link:
+            link.execute("CREATE TABLE after_idling AS SELECT 1")
+            wait_until(
+                lambda link=link: link.execute(_ARCHIVED).fetchone() == (1,), deadline=30, waiting_for="the archive"
+            )
+    written = time.time()
+    for side in sides:
+        copied = side.folder.parent / "backups" / "offsite.copied"
+        wait_until(lambda file=copied: int(file.read_text()) > written, deadline=120, pause=1, waiting_for="the store")
+    inbox.messages.clear()
+    for side in sides:
+        side.run("docker", "kill", f"{side.name}-db-1")
+        begun = time.monotonic()
+        wait_until(
+            lambda name=side.name: any(path == f"/{name}" for path, _ in inbox.messages),
+            deadline=300,
+            pause=0.2,
+            waiting_for=f"the alert of {side.name}",
+        )
+        print(f"{side.name} archives, uploads, and alerts after {time.monotonic() - begun:.0f} s", flush=True)
+
+
+if __name__ == "__main__":
+    main()
