@@ -131,6 +131,28 @@ TABLES = {
         },
         unshown=("page", "reads", "writes", "memory"),
     ),
+    "idle": Table(
+        "share of a core",
+        {"release": "the last release", "checkout": "this version"},
+        {
+            "added": ("all that haop adds", "{:.2f} %"),
+            "db": ("in the database's container, beyond the plain container", "{:.2f} %"),
+            "guard": ("the guard, with the alerts", "{:.2f} %"),
+            "backup": ("the backup service", "{:.2f} %"),
+            "offsite": ("the offsite service", "{:.2f} %"),
+        },
+    ),
+    "retention": Table(
+        "after 120 days",
+        {"release": "the last release", "checkout": "this version", "ratio": "ratio"},
+        {
+            "backups": ("full backups", ("{:.0f}", "{:.0f}", "{:.2f}")),
+            "period": ("days in which any moment can be restored", ("{:.0f}", "{:.0f}", "{:.2f}")),
+            "repository": ("the repository, with the WAL", ("{:.0f} MiB", "{:.0f} MiB", "{:.2f}")),
+            "uploaded": ("uploaded in the last week", ("{:.0f} MiB", "{:.0f} MiB", "{:.2f}")),
+            "full": ("the newest backup", ("{:.0f} MiB", "{:.0f} MiB", "{:.2f}")),
+        },
+    ),
     "failover": Table(
         "seconds: median (slowest)",
         SIDES,

@@ -19,9 +19,9 @@ from haop.system.clock import SYSTEM_CLOCK
 _NOTIFIER_SECONDS = 20.0  # the container asks every few seconds
 
 
-def run(cluster: Cluster, await_end: Callable[[], object]) -> None:
+def run(cluster: Cluster, await_end: Callable[[], object], sampler: Sampler | None = None) -> None:
     """Serve the metrics, notify and send the heartbeat, until `await_end` returns."""
-    spec, pages = cluster.project.spec, Pages(Sampler(cluster))
+    spec, pages = cluster.project.spec, Pages(sampler or Sampler(cluster))
     notifiers: list[Notifier] = []
 
     def can_alert() -> bool:

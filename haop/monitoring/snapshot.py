@@ -1,6 +1,7 @@
 """Observes a cluster for metrics and notifications: the servers at once, expensive checks in the background."""
 
 import json
+import math
 import platform
 import threading
 import time
@@ -64,20 +65,23 @@ class _ServerConnection:
         self._spec, self._name = cluster.project.spec, name
         self._login = cluster.accounts.admin
         self._link: BoundedConnection | None = None
+        self._reads_stats = True
+        self.asked_at = -math.inf  # the last time that `fetch` has queried the server
 
-    def fetch(self, endpoint: Endpoint) -> tuple[Server, ServerStats]:
-        """The server's current state and statistics.
+    def fetch(self, endpoint: Endpoint) -> tuple[Server, ServerStats | None]:
+        """The server's current state, and its statistics unless nobody needs them.
 
         Raises:
             Unanswered: the server does not answer; the next call reconnects.
         """
+        self.asked_at = time.monotonic()
         try:
             if not self._link:
                 self._link = open_session(endpoint, self._login, name="haop metrics", answer_seconds=_ANSWER_SECONDS)
                 observe.require_node(self._link, self._spec, self._name)
                 self._link.prepare_threshold = 1  # planning is most of the cost of these queries
             server = observe.server_state(self._link)
-            return server, stats.read(self._link, server.version_num // 10000)
+            return server, stats.read(self._link, server.version_num // 10000) if self._reads_stats else None
         except psycopg.Error as error:
             self.close()
             raise statement_failure(error) from error
@@ -97,12 +101,16 @@ class _ServerConnection:
 class _BriefConnection(_ServerConnection):
     """Keeps no session, for which the shutdown of a user's container might wait.
 
-    A login costs the server much more than the queries, so an answer serves for some seconds.
+    A login costs the server much more than the queries, so an answer serves for some seconds. Only the metrics need
+    the statistics, and they call `forget_answer` first.
     """
 
-    _last: tuple[Endpoint, float, tuple[Server, ServerStats]] | None = None
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        super().__init__(cluster, name)
+        self._last: tuple[Endpoint, float, tuple[Server, ServerStats | None]] | None = None
+        self._reads_stats = False
 
-    def fetch(self, endpoint: Endpoint) -> tuple[Server, ServerStats]:
+    def fetch(self, endpoint: Endpoint) -> tuple[Server, ServerStats | None]:
         last, now = self._last, time.monotonic()
         if not (last and last[0] == endpoint and now - last[1] < scaled(_LOGIN_SECONDS)):
             self._last = None
@@ -111,7 +119,7 @@ class _BriefConnection(_ServerConnection):
         return last[2]
 
     def forget_answer(self) -> None:
-        self._last = None
+        self._last, self._reads_stats = None, True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -276,6 +284,7 @@ class Sampler:
         kind = _ServerConnection if cluster.deployment.manages_nodes else _BriefConnection
         self._connections = {node.name: kind(cluster, node.name) for node in cluster.project.spec.nodes}
         self._pool = ThreadPoolExecutor(len(self._connections), thread_name_prefix="metrics")
+        self.archive_seen_at = -math.inf  # the last time that the archive was seen to receive WAL
         self._events: dict[str, Event] = {}
         self._newest_event: str | None = None
         self._slow: SlowMetrics | None = None
@@ -295,6 +304,8 @@ class Sampler:
             self._read_events()  # first, so that the message of a failover describes the time after it
             vitals = dict[str, ServerStats]()
             observed = self._observe(vitals)
+            if observed.sender(ARCHIVE):
+                self.archive_seen_at = min(each.asked_at for each in self._connections.values())
             if time.monotonic() - self._refreshed_at > _STALE_SECONDS:
                 self._slow = None  # for example because Docker does not answer
             is_overdue = time.monotonic() - (self._awaited_since or time.monotonic()) > _STALE_SECONDS
@@ -357,7 +368,7 @@ class Sampler:
     def _probe(self, name: str, vitals: dict[str, ServerStats]) -> NodeStatus:
         endpoint = self._cluster.runtime.endpoint(name)
         try:
-            server, vitals[name] = self._connections[name].fetch(endpoint)
+            server, found = self._connections[name].fetch(endpoint)
         except Unanswered as error:
             try:
                 if not endpoint.port:  # libpq has made no attempt, and only the engine knows why
@@ -374,6 +385,8 @@ class Sampler:
                 code=error.code,
                 had_session=error.had_session,
             )
+        if found:
+            vitals[name] = found
         return Reachable(name=name, endpoint=endpoint, service=self._service(name), server=server)
 
     def _is_paused(self) -> bool:

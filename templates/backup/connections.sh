@@ -27,8 +27,8 @@ replication_command() {  # connection, a command of the replication protocol
 
 primary_command() { replication_command "$(conninfo_of_any read-write)" "$1"; }
 
-query_primary() {  # SQL, for the primary
-    maintenance_psql "$(conninfo read-write "$HAOP_MONITOR_USER")" -F ' ' -c "$1"
+query_primary() {  # SQL, for the primary; maybe a second statement, which may fail alone
+    maintenance_psql "$(conninfo read-write "$HAOP_MONITOR_USER")" -F ' ' -c "$1" ${2:+-c "$2"}
 }
 
 history_of() {  # timeline: the text of its history file, from the primary

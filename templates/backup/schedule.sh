@@ -2,9 +2,9 @@
 # schedule takes the backup only if it pays, and otherwise makes the checks that the backup would have made.
 
 # Prints what is due: full, changes, or check. A backup is due if there is none to restore, or a time has passed since the last.
-due_backup() {
+due_backup() {  # the result of newest_restorable, if that is known
     if [ -z "$HAOP_TIMES" ]; then return; fi
-    newest=$(newest_restorable)
+    newest=${1-$(newest_restorable)}
     if [ -z "$newest" ] || is_in_future "$newest"; then echo full; return; fi
     present=$(date +%s)
     passed=$(last_scheduled_time "$present") age=$((passed - $(time_of "$newest")))
@@ -13,7 +13,7 @@ due_backup() {
         # After a failed restore test, the next one needs a new backup.
         if backup_pays "$newest" "$passed" || { [ "$age" -ge "$almost_a_day" ] && tests_fail; }; then echo full; return; fi
         if is_recent "$repository/scheduled" "$(((present - passed) / 60 + 1))"; then return; fi
-        if [ "$age" -ge "$almost_a_day" ] && [ "$unmanaged" ] && has_other_settings; then echo full; else echo check; fi
+        if [ "$age" -ge "$almost_a_day" ] && [ "$unmanaged" ] && has_other_settings "$newest"; then echo full; else echo check; fi
         return
     fi
     list_backups | awk -v since="$(timestamp_ago "$((HAOP_FULL - 3600))")" -v now="$(timestamp_ago 0)" '
@@ -66,22 +66,21 @@ is_backup_unneeded() {  # the newest backup; nobody asks about one of the last d
 }
 
 settings_digest() {  # prints a text that changes with the settings, and with the rules for logins
+    # `haop up` grants pg_stat_file. A server without the grant must still get its backups.
     query_primary "SELECT sha256(textsend(string_agg(concat(name, '=', reset_val, pending_restart), ' ' ORDER BY name)))
-        FROM pg_settings WHERE source = 'configuration file' OR pending_restart" || return 1
-    # `haop up` grants that function. A server without the grant must still get its backups.
-    query_primary "SELECT name, size, extract(epoch FROM modification)
-        FROM unnest('{pg_hba.conf,pg_ident.conf}'::text[]) AS name, pg_stat_file(name, true)" 2>/dev/null || true
+        FROM pg_settings WHERE source = 'configuration file' OR pending_restart" "SELECT name, size, extract(epoch FROM modification)
+        FROM unnest('{pg_hba.conf,pg_ident.conf}'::text[]) AS name, pg_stat_file(name, true)" 2>/dev/null | grep .
 }
 
 # The settings of the user's own server are neither in the WAL nor in haop.toml, so only a backup takes them to the offsite
 # store. Once an hour at most: a server that is being tuned has enough load.
-settings_need_backup() {
+settings_need_backup() {  # the newest backup
     [ "$unmanaged" ] && [ "$HAOP_TIMES" ] && [ -f "$repository/offsite.begun" ] && ! is_recent "$HAOP_SECRETS/settings" 60 &&
-        has_other_settings
+        has_other_settings "$1"
 }
 
-has_other_settings() {  # than the newest backup
-    digest=$(settings_digest) && [ "$digest" != "$(cat "$backups/$(newest_restorable).settings" 2>/dev/null)" ]
+has_other_settings() {  # than this backup
+    digest=$(settings_digest) && [ "$digest" != "$(cat "$backups/$1.settings" 2>/dev/null)" ]
 }
 
 run_schedule() {
@@ -89,14 +88,15 @@ run_schedule() {
     touch "$repository/checked"
     if [ -z "$HAOP_TIMES" ] || is_recent "$repository/failed" 10; then record_gap || true; fi  # else `take` does
     if is_recent "$repository/failed" 10; then return; fi
-    kind=$(due_backup)
+    restorable=${HAOP_TIMES:+$(newest_restorable)}
+    kind=$(due_backup "$restorable")
     if [ "$kind" ]; then
         take_scheduled "$repository/scheduled"
     elif [ "$HAOP_TIMES" ] && store_needs_full_backup && ! is_recent "$HAOP_SECRETS/replaced" 60; then  # a bad disk may damage each one
         log_line LOG 'the offsite store cannot get the newest backup whole'
         kind=full
         take_scheduled "$HAOP_SECRETS/replaced"
-    elif settings_need_backup; then
+    elif settings_need_backup "$restorable"; then
         log_line LOG 'the newest backup lacks the present settings'
         kind=changes
         take_scheduled "$HAOP_SECRETS/settings"

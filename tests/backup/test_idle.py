@@ -1,4 +1,4 @@
-"""When the backup service takes a protected container for idle, and then checks less often. Runs the script's functions."""
+"""When the backup service takes a protected container for idle, and checks less often. Runs its functions."""
 
 import os
 

@@ -222,7 +222,7 @@ def test_changed_settings_of_a_protected_container_get_one_backup_an_hour(backup
         server = f"unmanaged=yes HAOP_SECRETS={folder}; query_primary() {{ echo {digest}; }}"
         return any("took backup" in line for line in backups.run(f"{server}; run_schedule 2>&1"))
 
-    (backups.home / "backups" / f"{backups.add(0)}.settings").write_text("first\nfirst\n")  # two queries
+    (backups.home / "backups" / f"{backups.add(0)}.settings").write_text("first\n")
     assert [*map(takes_backup, ("first", "second", "third"))] == [False, True, False]
     assert not (backups.home / "scheduled").exists()  # that would start the restore test by day
     os.utime(folder / "settings", (time.time() - 3700,) * 2)

@@ -4,6 +4,7 @@ No failover can be delayed here, so the monitoring runs in the same process, whi
 """
 
 import threading
+import time
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -23,7 +24,9 @@ from haop.system.clock import scaled
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_LOOK_SECONDS, _LOOKS_FOR_A_SESSION = 2.0, 15
+    from haop.monitoring.snapshot import Sampler
+
+_LOOK_SECONDS, _SESSION_SECONDS = 2.0, 30.0
 _RESUBSCRIBE_SECONDS = 30.0
 
 
@@ -43,9 +46,10 @@ def run(cluster: Cluster, lock: process.GuardLock, until: threading.Event) -> No
         for feature in features(cluster.deployment):
             threads |= {name: partial(work, cluster, until) for name, work in feature.guard_threads(cluster).items()}
     if cluster.is_monitored:
-        from haop.monitoring import of_guard  # noqa: PLC0415 - it takes memory
+        from haop.monitoring import of_guard, snapshot  # noqa: PLC0415 - it takes memory
 
-        threads["monitoring"] = partial(of_guard.run, cluster, until.wait)
+        watch.sampler = snapshot.Sampler(cluster)
+        threads["monitoring"] = partial(of_guard.run, cluster, until.wait, watch.sampler)
     for name, work in threads.items():
         run_supervised(name, work, until, problems)
     while not until.is_set() and lifetime.goes_on(next(iter(problems.current()), None)):
@@ -65,6 +69,7 @@ class _ContainerWatch:
         assert isinstance(cluster.runtime, ContainerRuntime)
         self._cluster, self._server, self._until = cluster, cluster.runtime.server, until
         self._start_with_rules = ""
+        self.sampler: Sampler | None = None  # of the monitoring, whose sessions save those of this class
 
     def follow_events(self) -> None:
         with suppress(HaopError):  # `follow` then asks Docker itself, and reports that it does not answer
@@ -73,7 +78,8 @@ class _ContainerWatch:
 
     def follow(self) -> None:
         """Examine the server after each start of its container, and now and then if no WAL arrives."""
-        for _ in range(_LOOKS_FOR_A_SESSION):
+        begun = time.monotonic()
+        while time.monotonic() - max(begun, self.sampler.archive_seen_at if self.sampler else begun) < _SESSION_SECONDS:
             examined = self._server.examine()
             if examined.verdict is Verdict.OWN and examined.of != self._start_with_rules:
                 with suppress(HaopError):  # it has stopped again; the status reports rules that stay away
