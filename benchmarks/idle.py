@@ -7,6 +7,7 @@ Needs root, git's history, and Docker on this machine's kernel.
 """
 
 import argparse
+import logging
 import os
 import sys
 import threading
@@ -26,7 +27,7 @@ from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.test_offsite import docker_bridge
 from tests.releases import versions
 
-_SETTLE_SECONDS, _IDLE_SECONDS = 130, 300  # the offsite service needs two rounds to see that nothing is new
+_SETTLE_SECONDS, _IDLE_SECONDS = 150, 300  # a new server writes some WAL by itself, and that has to be uploaded
 _ARCHIVED = """SELECT count(*) FROM pg_stat_replication
     WHERE application_name = 'haop_archive' AND write_lsn >= pg_current_wal_flush_lsn()"""
 
@@ -36,6 +37,7 @@ def main() -> None:
     parser.add_argument("--stacks", type=int, default=1, help="of this checkout; figures are recorded only for 1")
     parser.add_argument("--seconds", type=int, default=_IDLE_SECONDS, help="figures are recorded only for the default")
     options = parser.parse_args()
+    logging.getLogger("werkzeug").setLevel(logging.WARNING)  # the store would print each request
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed haop has its bytecode
     with ExitStack() as everything:
         store, inbox = everything.enter_context(Store(docker_bridge()).running()), everything.enter_context(_inbox())

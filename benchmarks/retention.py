@@ -7,6 +7,7 @@ Needs root, git's history, rclone, libfaketime, and the PostgreSQL 16 of .ci/mor
 """
 
 import argparse
+import logging
 import os
 import subprocess
 import sys
@@ -53,6 +54,7 @@ def main() -> None:
         "--libfaketime", type=Path, default=next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
     )
     options = parser.parse_args()
+    logging.getLogger("werkzeug").setLevel(logging.WARNING)  # the store would print each request
     if not (options.libfaketime and _BINDIR.is_dir()):
         raise SystemExit("install the package libfaketime, and run .ci/more-postgres")
     found = {}
@@ -99,7 +101,8 @@ class Shop:
         (bindir / "postgres").chmod(0o755)
         options = ("--runtime=local", "--postgres=16", f"--pg-bindir={bindir}", f"--backup={self.repository}")
         self.version.run(self.folder, "init", "shop", *options, f"--first-port={support.free_ports(2)}")
-        subprocess.run((sys.executable, "-c", _CERTIFY, self.project), env=os.environ | self._faked, check=True)
+        environment = {**os.environ, **self._faked, "FAKETIME_DONT_FAKE_MONOTONIC": "0"}  # else Python cannot sleep
+        subprocess.run((sys.executable, "-c", _CERTIFY, self.project), env=environment, check=True)
         self.configure("backup", {"times": [], "test_every": "0s"})  # the running service has the real clock
         self.configure("guard", {"enabled": False})
         self.configure("postgres.parameters", _PARAMETERS)

@@ -36,6 +36,7 @@ from tests.backup.support import (
     time_between_commits,
     write,
 )
+from tests.core.postgres.damage import ROWS, file_of, overwrite
 from tests.findings import assert_outcome, backup_disk
 from tests.support import Quiet
 
@@ -248,3 +249,20 @@ def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
         assert rows(again) == {*range(1, 21)}
         assert f"backup {newest} is damaged" in done.err
         assert f"{name} is damaged" in done.err
+
+
+def test_check_in_place_of_a_backup_finds_a_damaged_page_and_stores_nothing(shared):
+    service, nodes = BackupService.of(shared), [node.name for node in shared.project.spec.nodes]
+    primary, before = support.primary_of(shared), service.read().backups
+    support.sql(shared, primary, f"CREATE TABLE pages AS {ROWS}", database="shop")
+    support.sql(shared, primary, "CHECKPOINT")
+    await_archived(shared)
+    service.run("take", "check")  # its checkpoint writes the pages on the standby, too
+    for node in nodes:
+        support.run_shell_on_node(shared, node, overwrite(file_of(shared, "pages"), 4096, 64))
+    try:
+        with pytest.raises(HaopError, match="checksum"):
+            service.run("take", "check")
+    finally:
+        support.sql(shared, primary, "DROP TABLE pages", database="shop")
+    assert service.read().backups == before

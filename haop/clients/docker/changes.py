@@ -13,8 +13,10 @@ _FILTERS = {
 }
 
 
-def container_changes(until: threading.Event) -> Iterator[None]:
-    """Yield once when the events are followed, and then for each change. Never with Podman, whose events differ.
+def container_changes(until: threading.Event) -> Iterator[set[str] | None]:
+    """Yield None once the events are followed, and then for each change the IDs, names and label values that it has.
+
+    Yields nothing with Podman, whose events differ.
 
     Raises:
         HaopError: Docker does not answer.
@@ -25,6 +27,6 @@ def container_changes(until: threading.Event) -> Iterator[None]:
             return
         stream = client.events(decode=True, filters=_FILTERS)
         threading.Thread(target=close_when, args=(stream, until), daemon=True).start()
-        yield
-        for _ in stream:
-            yield
+        yield None
+        for event in stream:
+            yield {event["Actor"]["ID"], *(event["Actor"]["Attributes"] or {}).values()}

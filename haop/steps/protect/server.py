@@ -44,6 +44,7 @@ class ProtectedServer:
         self._lock = threading.Lock()
         self._changed_at = math.inf  # Docker's last event; infinite unless `follow_changes` runs
         self._inspected = "", -math.inf  # the key of the last inspection, and when that began
+        self._ids: set[str] = set()  # of the containers whose events matter; empty: those of all
 
     def follow_changes(self, until: threading.Event) -> None:
         """Follow Docker's events, so that `examine` need not ask Docker each time. Returns when they end.
@@ -53,9 +54,13 @@ class ProtectedServer:
         """
         from haop.clients.docker.changes import container_changes  # noqa: PLC0415 - only the guard needs it
 
+        wanted = self._project.spec.container
+        assert wanted
+        names = {self._project.spec.name, wanted.name, wanted.project}  # also of containers that do not exist yet
         try:
-            for _ in container_changes(until):
-                self._changed_at = time.monotonic()
+            for words in container_changes(until):
+                if words is None or not self._ids or words & (names | self._ids):
+                    self._changed_at = time.monotonic()
         finally:
             self._changed_at = math.inf
 
@@ -86,6 +91,9 @@ class ProtectedServer:
             hosts = client.addresses(self.containers, found) if found and is_running(found) else ()
             key = " ".join((_start_of(found), _start_of(backup), *hosts))
             self._inspected = key, begun
+            # In the network of another container, the address changes with that one.
+            is_alone = found and backup and not found["HostConfig"]["NetworkMode"].startswith("container:")
+            self._ids = {found["Id"], backup["Id"]} if found and backup and is_alone else set()
             stored, now = self.last_examination(), time.monotonic()
             if stored.of == key and not again:
                 return stored
