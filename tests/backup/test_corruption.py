@@ -254,7 +254,7 @@ def test_up_from_backup_works_around_corrupt_backup_and_wal(runtime, haop):
 def test_check_in_place_of_a_backup_finds_a_damaged_page_and_stores_nothing(shared):
     service, nodes = BackupService.of(shared), [node.name for node in shared.project.spec.nodes]
     primary, before = support.primary_of(shared), service.read().backups
-    support.sql(shared, primary, f"CREATE TABLE pages AS {ROWS}", database="shop")
+    support.sql(shared, primary, f"CREATE TABLE pages WITH (autovacuum_enabled = off) AS {ROWS}", database="shop")
     support.sql(shared, primary, "CHECKPOINT")
     await_archived(shared)
     service.run("take", "check")  # its checkpoint writes the pages on the standby, too
