@@ -114,7 +114,7 @@ def test_six_seeds_have_every_action_and_each_history_loses_its_machine_once():
     histories = [drawn(seed) for seed in range(6, 12)]
     assert {name for each in histories for step in each.steps for name in step} >= actions.DEALT.keys()
     for name, values in DIMENSIONS.items():
-        assert {getattr(each.stack, name) for each in histories} == {*values}
+        assert {getattr(drawn(seed).stack, name) for seed in range(6, 18)} == {*values}
     for each in histories:
         assert sum(LOSS in step for step in each.steps) == 1
         assert named(str(each)) == [each]

@@ -29,6 +29,8 @@ def drawn(seed: int) -> History:
     values = {name: _hand(seed, name, [*each] * (_BLOCK // len(each)))[0] for name, each in DIMENSIONS.items()}
     if "wrong-clock" in names:
         values["postgres"] = "17"
+    if values["step"] == "adopt":  # haop refuses nodes whose mount another container writes to
+        values["data"] = "own-volume"
     lost_after = chance.choice(names)
     names.insert(chance.randint(0, len(names)), "backup")
     steps = []

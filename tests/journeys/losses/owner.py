@@ -37,11 +37,11 @@ class Owner:
         machine.run("sql 'VACUUM orders' 'SELECT pg_switch_wal()' CHECKPOINT")
         self.ledger.rows_stored_until = self.ledger.files_stored_until = time.time()
         options = f"--yes --backup /srv/backups --offsite {self.store.url} --backup-files"
-        if self.stack.step == "adopt" and self.stack.data != "own-volume":  # haop refuses data that are in use
-            machine.run("docker compose stop app")
         done = machine.haop(f"{self.stack.step} db {options}", **self.store.variables)
         assert (done.returncode, bool(machine.kept_file)) == (0, True), done.stdout
-        machine.run("docker compose up --detach")
+        if self.stack.drill == "off" and "drill_every" in machine.run(f"cat {CLUSTER}/haop.toml"):  # not in 0.5.0
+            machine.edit(f"{CLUSTER}/haop.toml", r'^drill_every = ".*?"', 'drill_every = "0s"')
+            self.require("up --yes")
 
     def write(self, uploads: int = 1) -> None:
         """Make a commit, and upload files to each mount."""

@@ -12,6 +12,7 @@ DIMENSIONS = {
     "postgres": ("17.10", "17", "18"),  # the incremental backups of 17.10 miss changes; only 17 has a clock to shift
     "data": ("own-volume", "shared-volume", "shared-folder"),  # a shared one has PGDATA beside uploads
     "after_loss": ("returns", "replaced"),  # the history goes on with the lost machine, or with the restored one
+    "drill": ("off", "scheduled", "off"),  # the offsite drill costs a restore, and the answers must be true without it
 }
 COMPOSE_FILE = "compose.yaml"
 FILES = "/files"  # the application has each mount of uploads in this folder, under the name by which haop knows it
@@ -26,6 +27,7 @@ class Stack:
     postgres: str
     data: str
     after_loss: str
+    drill: str
 
     def __str__(self) -> str:
         return ",".join(f"{name}={value}" for name, value in asdict(self).items())
