@@ -1,6 +1,7 @@
 """follow, promote: keep a standby of the cluster on a second machine, and take the writes over there."""
 
 import json
+import shlex
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -51,6 +52,9 @@ def follow(
     stop: Annotated[
         bool, typer.Option("--stop", help="End the pairing of the two machines; on either machine.")
     ] = False,
+    accept_loss: Annotated[
+        bool, typer.Option("--accept-loss", help="Do not read the source's tables before a clone replaces data here.")
+    ] = False,
     serve: Annotated[str | None, typer.Option(hidden=True)] = None,  # the first machine's part of the set-up
     dry_run: DryRunOption = False,
     yes: YesOption = False,
@@ -85,6 +89,7 @@ def follow(
         _serve(ctx, serve)
         return
     from haop.cli.output import follow as follow_output
+    from haop.diagnostics.check import source_damage
     from haop.steps.follow import request, setup
     from haop.steps.follow.application.setup import SyncOptions
 
@@ -112,7 +117,9 @@ def follow(
     if dry_run:
         show(follow_output.planned("haop.follow/1", request.plan_lines(plan)), as_json)
         return
-    cluster, assessment = request.run(plan, open_locked, terminal)
+    command = f"haop follow {shlex.quote(source)}" if source else "haop follow"
+    check_source = source_damage.check_for(command, terminal, accept_loss=accept_loss)
+    cluster, assessment = request.run(plan, open_locked, terminal, check_source)
     tolerated = ("commits-lost",) if isinstance(plan, request.RejoinPlan) else ()
     show(follow_output.followed(cluster, assessment, tolerated=tolerated), as_json)
 

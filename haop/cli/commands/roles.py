@@ -195,7 +195,8 @@ def rebuild(
     clone fails, the node keeps its old data. WAL that only this node has is kept in .haop/salvage/.
 
     If the node has data, haop first reads all tables of the primary, and compares them with the node if it streams.
-    It refuses to delete what may be the only good copy of a table. A follower does not check its source.
+    It refuses to delete what may be the only good copy of a table. A follower checks its source, and also
+    refuses if a table there cannot be checked.
 
     \b
     Exit codes: 0 the node is streaming; 1 failed; 2 refused: the node is the primary, may have the only good copy,
@@ -208,21 +209,25 @@ def rebuild(
       haop rebuild db2 --from-backup   if a copy of the primary would cost too much
     """
     from haop.cli.output import roles as results
-    from haop.diagnostics.check import damage
+    from haop.diagnostics.check import damage, source_damage
+    from haop.restore import standby
+    from haop.steps.follow import request as follower
 
     cluster = open_cluster(ctx, changing=None if dry_run else f"rebuild {node}")
-    if cluster.project.spec.follows:
-        from haop.steps.follow.request import plan_rebuild, rebuild
-    else:
-        from haop.restore.standby import plan_rebuild, rebuild
+    follows = cluster.project.spec.follows
+    plan_rebuild = follower.plan_rebuild if follows else standby.plan_rebuild
     plan, decision, terminal = plan_rebuild(cluster, node, with_backup=from_backup), None, Terminal(yes)
-    if reads := not (accept_loss or cluster.project.spec.follows) and damage.has_data(cluster, node):
+    if reads := not accept_loss and damage.has_data(cluster, node):
         plan += "; first read all tables of the primary to find damage (--accept-loss skips that)"
     if not dry_run:
         terminal.confirm(f"{_sentence(plan)}. Continue?")
-        if reads:
-            damage.require_other_copy(cluster, node, terminal)
-        decision = rebuild(cluster, node, terminal, with_backup=from_backup)
+        if follows:
+            check = source_damage.check_for(f"haop rebuild {node}", terminal, accept_loss=accept_loss)
+            decision = follower.rebuild(cluster, node, terminal, check)
+        else:
+            if reads:
+                damage.require_other_copy(cluster, node, terminal)
+            decision = standby.rebuild(cluster, node, terminal, with_backup=from_backup)
     show(results.standby("haop.rebuild/1", node, plan, decision, done=not dry_run), as_json)
 
 

@@ -147,6 +147,13 @@ class Login:
         }
 
 
+@dataclass(frozen=True, slots=True)
+class RelayedEndpoint(Endpoint):
+    """The IP address of a relay to a server. The server's certificate has a name for it that this machine lacks."""
+
+    certified_name: str
+
+
 class _AnyBytes(Loader):
     def load(self, data: Buffer) -> str:
         return bytes(data).decode(errors="surrogateescape")
@@ -231,10 +238,13 @@ def open_connection(
         psycopg.Error: the driver's error.
     """
     endpoints, started = endpoint if isinstance(endpoint, tuple) else (endpoint,), time.monotonic()
+    hosts = {"host": ",".join(e.host for e in endpoints)}
+    if isinstance(endpoint, RelayedEndpoint):
+        hosts = {"host": endpoint.certified_name, "hostaddr": endpoint.host}
     connect = partial(
         maintenance.connect,
         BoundedConnection.connect,
-        host=",".join(e.host for e in endpoints),
+        **hosts,
         port=",".join(str(e.port) for e in endpoints),
         connect_timeout=connect_seconds,
         application_name=name,

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 import psycopg
 
@@ -21,6 +22,21 @@ from haop.system.dialogue import Operator
 
 _LOG = logging.getLogger(__name__)
 _PATIENCE_SECONDS = 3.0  # in each database, for a node that streams but does not replay
+
+
+class OnlyGoodCopy(Refused):
+    """The node that a clone would replace may have the only good copy of a table, or of a database's catalogs."""
+
+    def __init__(self, message: str, *, hint: str, reading: Reading | None = None) -> None:
+        super().__init__(message, hint=hint)
+        self.reading = reading
+
+
+class Remark(NamedTuple):
+    """A result of the check before a clone that does not show the node to have the only good copy."""
+
+    text: str
+    is_gap: bool = False  # the primary's tables were not all read
 
 
 def has_data(cluster: Cluster, node: str) -> bool:
@@ -40,17 +56,27 @@ def require_other_copy(cluster: Cluster, node: str, operator: Operator) -> None:
     status = cluster.engine.observe()
     if not (primary := status.primary):
         return
-    warnings: list[str] = []
     try:
         with operator.step(f"check that {primary.name} can read its tables") as report:
-            for database, is_open in examine.databases(primary.endpoint, cluster.accounts.admin):
-                warnings += _check_database(cluster, status, node, database, report) if is_open else ()
+            remarks = [*check_tables(cluster, status, node, report)]
     except HaopError as error:
         skip = f"to delete the data of {node} without this check: haop rebuild {node} --accept-loss"
         error.hint = Hint("; ".join(filter(None, (error.hint, skip))), "rebuild", includes=[error.hint])
         raise
-    for warning in warnings:
-        operator.warn(warning, "haop check")
+    for remark in remarks:
+        operator.warn(remark.text, "haop check")
+
+
+def check_tables(cluster: Cluster, status: ClusterStatus, node: str, report: Callable[[str], None]) -> Iterator[Remark]:
+    """Read the tables of all databases on the primary of `status`, and compare them with a node if it streams.
+
+    Raises:
+        OnlyGoodCopy: the primary cannot read a table or lacks rows, of which that node may have the only good copy.
+        HaopError: the primary does not answer, or ended the connection while it read a table.
+    """
+    assert status.primary
+    for database, is_open in examine.databases(status.primary.endpoint, cluster.accounts.admin):
+        yield from _check_database(cluster, status, node, database, report) if is_open else ()
 
 
 def on_primary(
@@ -72,8 +98,8 @@ def on_primary(
 
 def _check_database(
     cluster: Cluster, status: ClusterStatus, node: str, database: str, report: Callable[[str], None]
-) -> Iterator[str]:
-    """The warnings for one database. Raises what `require_other_copy` does."""
+) -> Iterator[Remark]:
+    """The remarks for one database. Raises what `check_tables` does."""
     primary, replaced = status.primary, status.node(node)
     assert primary
     # Checksums show damage in any page that is read. Values are slow to read, and a node that is down is needed soon.
@@ -90,16 +116,16 @@ def _check_database(
         admin = replace(cluster.accounts.admin, database=database)
         if not _lists_tables(primary, admin) and _lists_tables(replaced, admin):
             message = f"{node} can list the tables of {database}, but {primary.name} cannot: {error.message}"
-            raise Refused(message, hint="try again; if the primary is damaged: haop explain rows") from error
-        yield f"the tables of {database} were not read: {error.message}"
+            raise OnlyGoodCopy(message, hint="try again; if the primary is damaged: haop explain rows") from error
+        yield Remark(f"the tables of {database} were not read: {error.message}", is_gap=True)
         return
     failed = [*_failures(cluster, status, readings)]
     for reading in (each for each in failed if primary.name in each.nodes(Unreadable)):
         if node not in reading.nodes(Unreadable) and {*reading.nodes(Contents)} <= {node}:
             raise _refusal(status, primary.name, node, reading)
-        yield f"{primary.name} cannot read {reading.title}, and a clone has the same damage"
-    yield from _unread(failed, primary.name, "not read on")
-    yield from _unread(compared, node, "not compared with")
+        yield Remark(f"{primary.name} cannot read {reading.title}, and a clone has the same damage")
+    yield from (Remark(text, is_gap=True) for text in _unread(failed, primary.name, "not read on"))
+    yield from map(Remark, _unread(compared, node, "not compared with"))
 
 
 def _readings(
@@ -136,7 +162,7 @@ def _require_all_rows(readings: Sequence[Reading], primary: str, node: str) -> N
             case Contents() as kept, Contents() as lost if lost.rows > kept.rows or lost.chunks > kept.chunks:
                 what = "rows" if lost.rows > kept.rows else "parts of large values"
                 message = f"{node} has more {what} in {reading.title} than {primary}, and may have the only good copy"
-                raise Refused(message, hint="see which node is right: haop check")
+                raise OnlyGoodCopy(message, hint="see which node is right: haop check", reading=reading)
 
 
 def _unread(readings: Sequence[Reading], node: str, verb: str) -> Iterator[str]:
@@ -165,7 +191,7 @@ def _failures(cluster: Cluster, status: ClusterStatus, readings: Sequence[Readin
         yield replace(reading, answers=answers).settled()
 
 
-def _refusal(status: ClusterStatus, primary: str, node: str, reading: Reading) -> Refused:
+def _refusal(status: ClusterStatus, primary: str, node: str, reading: Reading) -> OnlyGoodCopy:
     has_copy = node in reading.nodes(Contents)
     if not has_copy:
         hint = f"once {node} answers: haop check; if it cannot return, repair the table first: haop explain rows"
@@ -174,7 +200,8 @@ def _refusal(status: ClusterStatus, primary: str, node: str, reading: Reading) -
     else:
         hint = f"save its rows: {repair.save_command(reading, node)}; then repair the table: haop explain rows"
     verb = "has" if has_copy else "may have"
-    return Refused(f"{primary} cannot read {reading.title}, and {node} {verb} the only good copy", hint=hint)
+    message = f"{primary} cannot read {reading.title}, and {node} {verb} the only good copy"
+    return OnlyGoodCopy(message, hint=hint, reading=reading)
 
 
 def _lists_tables(node: NodeStatus, login: Login) -> bool:

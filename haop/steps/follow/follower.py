@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import TypeAlias
 
 from haop.application import database_service
 from haop.backup.config import archives
@@ -31,6 +32,9 @@ from haop.system.waiting import wait_until
 
 _STREAMING_SECONDS = 30.0
 
+# Called before a clone replaces the node's data; it raises `Refused` if they may be the only good copy of a table.
+SourceCheck: TypeAlias = Callable[[Cluster], object]
+
 
 def engine_of(cluster: Cluster) -> Following:
     """Return the cluster's replication engine, asserting that it supports a follower."""
@@ -38,16 +42,17 @@ def engine_of(cluster: Cluster) -> Following:
     return cluster.engine
 
 
-def up(cluster: Cluster, progress: Progress, *, rebuild: bool = False) -> status.Assessment:
-    """Take the source's settings and passwords, start what is not running, and wait until the node streams.
-
-    Args:
-        cluster: a follower.
-        progress: reports each step.
-        rebuild: replace the node's data by a new clone, once that is complete.
-    """
+def up(cluster: Cluster, progress: Progress) -> status.Assessment:
+    """Take the source's settings and passwords, start what is not running, and wait until the node streams."""
     cluster = adoption_steps.apply_rename(cluster, progress)
-    return _start(*prepare(cluster, progress), progress, rebuild=rebuild)
+    return _start(*prepare(cluster, progress), progress, rebuild=False)
+
+
+def rebuild(cluster: Cluster, progress: Progress, check_source: SourceCheck) -> status.Assessment:
+    """Do what `up` does, and replace the node's data by a new clone, once that is complete."""
+    cluster, outdated = prepare(adoption_steps.apply_rename(cluster, progress), progress)
+    check_source(cluster)
+    return _start(cluster, outdated, progress, rebuild=True)
 
 
 def _start(cluster: Cluster, outdated: Sequence[str], progress: Progress, *, rebuild: bool) -> status.Assessment:
@@ -129,10 +134,7 @@ def plan_rebuild(cluster: Cluster, node: str) -> str:
         raise Refused(f"{paired.peer} has no primary that could be cloned", hint="see why: haop status")
     if contact.own.position and contact.own.position.system != contact.theirs.position.system:
         raise Refused(f"{paired.peer} has another database than this machine", hint="see what to do: haop status")
-    return (
-        f"clone {paired.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept; "
-        f"run haop check on {paired.peer} first: if a table is damaged there, {node} may have the only good copy"
-    )
+    return f"clone {paired.peer} to {node}, then delete the old data of {node}; WAL that only {node} has is kept"
 
 
 def stop_source_services(cluster: Cluster, *, sidecars_only: bool = False) -> None:
@@ -193,7 +195,9 @@ def _needs_restart(cluster: Cluster) -> bool:
     return False
 
 
-def become_follower(cluster: Cluster, progress: Progress) -> tuple[Cluster, status.Assessment]:
+def become_follower(
+    cluster: Cluster, progress: Progress, check_source: SourceCheck
+) -> tuple[Cluster, status.Assessment]:
     """Make a demoted cluster the follower. Its node is rewound; if that is not possible, it is cloned."""
     project = cluster.project
     pairing.update(project.records, lambda each: replace(each, stage=pairing.Stage.FOLLOWER))
@@ -205,4 +209,5 @@ def become_follower(cluster: Cluster, progress: Progress) -> tuple[Cluster, stat
         except HaopError:
             if not cluster.runtime.state(name).needs_rebuild:
                 raise
+    check_source(cluster)
     return cluster, _start(cluster, outdated, progress, rebuild=True)

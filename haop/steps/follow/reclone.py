@@ -21,12 +21,15 @@ def is_needed(cluster: Cluster, offer: Offer) -> bool:
     return is_other_version or divergence.is_other_database(cluster, offer.system)
 
 
-def replace_data(cluster: Cluster, offer: Offer, image: str, progress: Progress) -> Cluster:
+def replace_data(
+    cluster: Cluster, offer: Offer, image: str, progress: Progress, check_source: follower.SourceCheck
+) -> Cluster:
     """Replace the node's data by a new clone, and return the cluster with the source's version and `image`.
 
     The node serves reads while the clone is made.
     """
     cluster, _ = follower.prepare(cluster, progress)  # the passwords of the source
+    check_source(cluster)
     postgres = other_machine.parse_spec(offer.files[CONFIG]).postgres
     new = cluster.edited(
         Edit(CONFIG, partial(toml_text.with_key, table="cluster", key="postgres", value=postgres)),

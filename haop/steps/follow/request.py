@@ -75,14 +75,17 @@ def plan_lines(plan: setup.FollowPlan | RejoinPlan) -> tuple[str, ...]:
 
 
 def run(
-    plan: setup.FollowPlan | RejoinPlan, open_locked: Callable[[Path], Cluster], operator: Operator
+    plan: setup.FollowPlan | RejoinPlan,
+    open_locked: Callable[[Path], Cluster],
+    operator: Operator,
+    check_source: follower.SourceCheck,
 ) -> tuple[Cluster, Assessment]:
     """Have the operator confirm the plan, and make this machine the follower.
 
     `open_locked` opens the cluster of a project folder, and holds its lock.
     """
     if isinstance(plan, RejoinPlan):
-        return _turn_around(open_locked(plan.root), plan, operator)
+        return _turn_around(open_locked(plan.root), plan, operator, check_source)
     stops_application = _stops_application(plan)
     operator.tell(plan_lines(plan))
     if plan.deletes_data:
@@ -96,7 +99,7 @@ def run(
     _save_diverged_wal(cluster, operator)
     if stops_application:
         _stop_application(cluster, operator)
-    return setup.run(cluster, plan, operator)
+    return setup.run(cluster, plan, operator, check_source)
 
 
 def stop(cluster: Cluster, operator: Operator) -> tuple[str | None, bool]:
@@ -119,16 +122,17 @@ def plan_rebuild(cluster: Cluster, node: str, *, with_backup: bool) -> str:
     return follower.plan_rebuild(cluster, node)
 
 
-def rebuild(cluster: Cluster, node: str, operator: Operator, *, with_backup: bool) -> str:
+def rebuild(cluster: Cluster, node: str, operator: Operator, check_source: follower.SourceCheck) -> str:
     """Clone the follower's node again; returns what was done."""
-    assert not with_backup  # the plan refuses it
-    found = follower.up(cluster, operator, rebuild=True)
+    found = follower.rebuild(cluster, operator, check_source)
     if not found.status.streams(node, from_elsewhere=True):
         raise HaopError(f"{node} was cloned, but does not stream", hint="see why: haop status")
     return "the clone has replaced the old data, and streams"
 
 
-def _turn_around(cluster: Cluster, plan: RejoinPlan, operator: Operator) -> tuple[Cluster, Assessment]:
+def _turn_around(
+    cluster: Cluster, plan: RejoinPlan, operator: Operator, check_source: follower.SourceCheck
+) -> tuple[Cluster, Assessment]:
     paired = plan.paired
     if (primary := divergence.peer_primary(cluster.project)) and divergence.is_other_database(cluster, primary.system):
         hint = f"clone it, with its image: haop follow ssh://USER@{paired.peer}/FOLDER"
@@ -140,7 +144,7 @@ def _turn_around(cluster: Cluster, plan: RejoinPlan, operator: Operator) -> tupl
         operator.confirm(f"Follow {paired.peer}?")
     if stops_application:
         _stop_application(cluster, operator)
-    cluster, assessment = follower.become_follower(cluster, operator)
+    cluster, assessment = follower.become_follower(cluster, operator, check_source)
     if synced_mounts.read_if_enabled(cluster.project):
         containers.sync_now(cluster, operator)
         renew_images(cluster.project, operator)

@@ -127,7 +127,9 @@ def write_project(planned: FollowPlan, progress: Progress) -> None:
         pairing.write(records, paired)
 
 
-def run(cluster: Cluster, planned: FollowPlan, progress: Operator) -> tuple[Cluster, status.Assessment]:
+def run(
+    cluster: Cluster, planned: FollowPlan, progress: Operator, check_source: follower.SourceCheck
+) -> tuple[Cluster, status.Assessment]:
     """Pair the two machines, clone, and copy the files. The caller holds the project's lock.
 
     Raises:
@@ -147,10 +149,10 @@ def run(cluster: Cluster, planned: FollowPlan, progress: Operator) -> tuple[Clus
         image = image_transfer.provide_for_nodes(planned.remote, planned.offer.image, progress)
         if reclone.is_needed(cluster, planned.offer):
             pairing.update(cluster.project.records, lambda paired: replace(paired, stage=Stage.FOLLOWER))
-            cluster = reclone.replace_data(cluster.in_its_role(), planned.offer, image, progress)
+            cluster = reclone.replace_data(cluster.in_its_role(), planned.offer, image, progress, check_source)
         else:
             cluster = cluster.edited(Edit(CONFIG, partial(project_files.with_image, name=image)))
-        cluster, assessment = follower.become_follower(cluster, progress)
+        cluster, assessment = follower.become_follower(cluster, progress, check_source)
         if planned.application:  # last: the database is protected, however long this takes
             application_setup.first_sync(cluster, planned.application, progress)
             database_service.create(cluster, progress)

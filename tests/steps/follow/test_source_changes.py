@@ -4,15 +4,17 @@ import json
 import re
 import shlex
 import sys
+from dataclasses import replace
 
 import pytest
 
-from haop.core.project import load, toml_text
+from haop.core.project import guard_hold, load, toml_text
 from haop.model.settings import FOLLOWER
 from haop.system.waiting import wait_until
 from tests import support
 from tests.backup.support import await_archived, with_repository
 from tests.core.compose import stacks
+from tests.core.postgres.damage import PAGE, ROWS, change_files, file_of, overwrite
 from tests.diagnostics.machine import listed_alone
 from tests.steps.follow.pair import pair_in
 
@@ -140,6 +142,46 @@ def test_follower_keeps_its_data_after_a_restore_of_the_source(pair):
     assert "a mistake" in pair.second.notes()
     mend(pair.second, "follower-broken")
     assert_follows(pair, "after the restore")
+
+
+def test_no_clone_replaces_the_only_good_copy_of_a_table(pair):
+    source, follower = pair.first.cluster, pair.second.cluster
+    primary = support.primary_of(source)
+
+    def refusal(*command):
+        return " ".join(pair.second.transcript(*command, "--yes", code=2).stderr.split())
+
+    def damage_source(script):
+        with guard_hold.hold(source.project, "up"):
+            change_files(source, {primary: [script]})
+
+    def count_on_follower():
+        return support.sql(follower, "db1", "SELECT count(*) FROM orders", database="shop")
+
+    support.sql(source, primary, f"CREATE TABLE orders AS {ROWS}", database="shop")
+    assert_follows(pair, "before the damage")
+    with support.connect(source, primary, replace(source.accounts.admin, database="shop")) as migration:
+        migration.execute("BEGIN; LOCK TABLE orders IN EXCLUSIVE MODE")
+        assert "public.orders of shop was not read on the source" in refusal("rebuild", "db1")
+
+    file = file_of(source, "orders")
+    damage_source(f'dd if=/dev/zero of="$PGDATA/{file}" bs=8192 seek=3 count=1 conv=notrunc 2>&1')
+    assert_follows(pair, "with a page of zeros")
+    assert "db1 has more rows in public.orders of shop than the source" in refusal("rebuild", "db1")
+    assert count_on_follower() == [(1000,)]
+
+    damage_source(overwrite(file, *PAGE))
+    assert_follows(pair, "with a damaged page")
+    printed = refusal("rebuild", "db1")
+    assert "the source cannot read public.orders of shop, and db1 has the only good copy" in printed
+    assert ("COPY public.orders TO STDOUT" in printed, "haop rebuild db1 --accept-loss" in printed) == (True, True)
+    assert count_on_follower() == [(1000,)]
+
+    follower.runtime.data.fence("db1", damaged=True)  # as a former source that cannot be rewound
+    assert "db1 may have the only good copy" in refusal("follow")
+    pair.second.haop("follow", "--accept-loss", "--yes")
+    support.sql(source, support.primary_of(source), "DROP TABLE orders", database="shop")
+    assert_follows(pair, "after the accepted loss")
 
 
 def end_relation(pair, machine):
