@@ -8,7 +8,7 @@ import logging
 import signal
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -27,8 +27,10 @@ _LOG = logging.getLogger("haop.guard")
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def watch(found: project.Project) -> None:
+def watch(found: project.Project) -> Set[int]:
     """Run the guard with the applied configuration, until a signal stops it; an action in progress is completed.
+
+    Returns the signals that it has received.
 
     Raises:
         Refused: a guard for this cluster is already running, or its engine promotes by itself.
@@ -43,11 +45,12 @@ def watch(found: project.Project) -> None:
     _LOG.setLevel(logging.INFO)
     if is_service:
         own_container.beat(process.STALLED_SECONDS)
-    with _until_signal() as stop:
+    with _until_signal() as (stop, received):
         if is_service and not _await_turn(found, stop):
             guard_exit.announce(found)
-            return
-        (_guard_cluster if fails_over else _watch_container)(cluster, stop)
+        else:
+            (_guard_cluster if fails_over else _watch_container)(cluster, stop)
+    return received
 
 
 def _guard_cluster(cluster: Cluster, stop: threading.Event) -> None:
@@ -66,11 +69,16 @@ def _watch_container(cluster: Cluster, stop: threading.Event) -> None:
 
 
 @contextmanager
-def _until_signal() -> Iterator[threading.Event]:
-    stop = threading.Event()
-    handlers = [signal.signal(number, lambda *_: stop.set()) for number in _SIGNALS]
+def _until_signal() -> Iterator[tuple[threading.Event, Set[int]]]:
+    stop, received = threading.Event(), set[int]()
+
+    def handle(number: int, _frame: object) -> None:
+        received.add(number)
+        stop.set()
+
+    handlers = [signal.signal(number, handle) for number in _SIGNALS]
     try:
-        yield stop
+        yield stop, received
     finally:
         for number, handler in zip(_SIGNALS, handlers, strict=True):
             signal.signal(number, handler)
@@ -87,6 +95,14 @@ def _await_turn(found: project.Project, stop: threading.Event) -> bool:
     return True
 
 
+def _report_end(found: project.Project) -> None:
+    for number in _SIGNALS:  # a shutdown may send SIGHUP after SIGTERM
+        signal.signal(number, signal.SIG_IGN)
+    from haop.monitoring import last_message
+
+    last_message.send_unless_restarted(Cluster.of(found))
+
+
 def main(folder: Path) -> None:
     terminal.clear_libpq_environment()
     try:
@@ -96,7 +112,9 @@ def main(folder: Path) -> None:
         found = project.load_for_guard(folder)
         if found.is_applied and found.spec.guard_is_service and not own_container.is_service(found):
             raise Refused("the guard of this cluster is a service of its stack", hint="haop guard uninstall")
-        watch(found)
+        received = watch(found)
+        if received and process.PLANNED_STOP not in received and not found.spec.guard_is_service:
+            _report_end(found)
     except (HaopError, OSError) as error:
         if (code := terminal.report_error(error)) is None:
             raise

@@ -29,6 +29,8 @@ from haop.system.waiting import wait_until
 # The status of an idle guard, written every five seconds; an action may take much longer.
 IDLE = "watches"
 STALLED_SECONDS = 20.0
+# `stop` sends it first, so that the guard can tell a command from a shutdown. A guard that is starting may ignore it.
+PLANNED_STOP = signal.SIGINT
 _START_SECONDS = 30.0
 _LOG_LIMIT = 2**20
 _DEFAULT_PRIORITY = Priority()
@@ -287,6 +289,7 @@ def stop(project: Project) -> GuardProcess | None:
     for pid in pids.find_by_arguments(argv(project)[1:], project.root):
         targets.setdefault(pid, pids.identity(pid))
     for pid, process in targets.items():
+        pids.send_signal(pid, process, PLANNED_STOP)
         pids.send_signal(pid, process, signal.SIGTERM)
         pids.send_signal(pid, process, signal.SIGCONT)  # a stopped process receives SIGTERM only when it continues
         wait_until(

@@ -162,7 +162,7 @@ class Notifier:
             if not (waiting and self._is_sender(ask=True) and waiting[0] in [*queue]):
                 queued.wait(1)
                 continue
-            accepted = _send(recipient, waiting[0])
+            accepted = send(recipient, waiting[0])
             failures = 0 if accepted else failures + 1
             if failures == 1:
                 _LOG.warning("%s did not accept a message; haop keeps trying", recipient.name)
@@ -198,7 +198,8 @@ class Notifier:
                 self._stored = text
 
 
-def _send(recipient: Recipient, message: Message) -> bool:
+def send(recipient: Recipient, message: Message) -> bool:
+    """Send a message once, and return whether the recipient has accepted it. An error is only logged."""
     try:
         return recipient.send(message)
     except Exception as error:  # noqa: BLE001 - any plugin of Apprise; its text may contain the address

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import time
+from contextlib import suppress
 
 import psutil
 import pytest
@@ -12,10 +13,15 @@ from haop.core.operations import status
 from haop.core.project import guard_hold
 from haop.core.state import directory
 from haop.guard import config, process
+from haop.system import pids
 from haop.system.waiting import wait_until
 from tests import support
 from tests.core.compose import stacks
+from tests.diagnostics.machine import listed_alone
+from tests.findings import problems
 from tests.guard.conftest import await_healthy, await_watching
+from tests.monitoring.receiver import Receiver
+from tests.monitoring.support import with_notify_urls
 
 pytestmark = pytest.mark.runtimes("compose")
 
@@ -72,6 +78,42 @@ def test_compose_commands_on_the_whole_stack_cause_no_failover_and_no_half_state
     await_watching(either)
     assert (support.primary_of(either), interventions(either)) == (primary, before)
     assert sorted(running_containers(either)) == sorted(all_services)
+
+
+@pytest.mark.filterwarnings("ignore:'imghdr' is deprecated")  # Apprise needs it before Python 3.13
+@pytest.mark.parametrize("either", ["process"], indirect=True, scope="module")
+def test_owner_is_told_when_a_reboot_ends_a_guard_that_nothing_starts_again(either, haop):
+    root, toml = either.project.root, either.project.root / "haop.toml"
+    at, ended = ("-C", str(root)), "the guard was ended, as by a reboot, and nothing starts it again"
+    with (
+        Receiver().running() as receiver,
+        support.replaced_text(toml, f"{toml.read_text()}\n[notify]\n"),
+        support.replaced_text(root / ".env", (root / ".env").read_text()),
+    ):
+        with_notify_urls(either, receiver.url)
+        for command in (("up", "--yes"), ("guard", "stop"), ("up", "--yes")):
+            assert haop(*at, *command).code == 0
+        await_watching(either)
+        assert [title for title in receiver.titles() if ended in title] == [], "haop's own stop is no news"
+
+        guard, containers = psutil.Process(process.running_guard(either.project).pid), running_containers(either)
+        for each in (guard, *guard.children(recursive=True)):  # as systemd ends a session
+            for number in (signal.SIGTERM, signal.SIGHUP):
+                with suppress(psutil.NoSuchProcess):
+                    each.send_signal(number)
+        wait_until(lambda: not pids.is_alive(guard), deadline=60, waiting_for="the guard's end")
+        (message,) = [each["message"] for each in receiver.messages if ended in each["title"]]
+        assert "Do: once the machine runs: haop up; to start the guard at boot: haop guard install" in message
+
+        stacks.docker("stop", *containers)
+        stacks.docker("start", *containers)
+        wait_until(
+            lambda: [each.code for each in problems(either)] == ["guard-absent"], deadline=120, waiting_for="the nodes"
+        )
+        listed, doctor = listed_alone(root), haop(*at, "doctor", "--json")
+        assert (haop(*at, "status").code, listed.health) == (3, "degraded")
+        assert "guard not running" in json.dumps(json.loads(doctor.out)["protection"]["crashed_server"])
+    assert haop(*at, "up", "--yes").code == 0
 
 
 def test_compose_up_after_haop_down_brings_automatic_failover_back(served, haop):

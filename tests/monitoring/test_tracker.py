@@ -318,6 +318,14 @@ def test_restarts_around_other_data_add_no_alert_and_resolve_nothing():
     assert run.alerts(HEALTHY, 20) == [("HaopOtherData", "resolved"), ("HaopNoPrimary", "resolved")]
 
 
+def test_guard_that_nothing_starts_at_boot_is_one_message_also_after_a_restart():
+    run, seen = Run(), having(finding("guard-not-installed", None, Severity.INFO))
+    assert run.alerts(seen, 600) == [], "the operator may be about to install it"
+    assert run.alerts(seen, 600) == [("HaopGuardNotInstalled", "firing")]
+    run.restart()
+    assert run.alerts(seen, 1200) == run.alerts(HEALTHY, 100) == []
+
+
 def test_edit_is_one_message_for_each_new_text_and_none_when_it_ends():
     run = Run()
     first, second = (having(finding("service-edited", None, Severity.INFO, text)) for text in ("cpus", "cpus, dns"))
