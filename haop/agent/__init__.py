@@ -18,12 +18,13 @@ In the Patroni image (compose/patroni/Dockerfile):
     clone     wraps pg_basebackup for Patroni
     wal_saver keeps the WAL that these two discard, and reports lost commits; `diverged_wal` finds that WAL
     last_primary  Patroni's callback: marks the primary, so that the loss of its data is reported
+    promotion_record  in that callback: why commits may not have waited for the new primary; see `commit_settings`
     fault     injects the fault of a drill into a host
     probe     inspects a node's network, packages and watchdog for `haop doctor`
 
 The containers get the whole package (`haop.system.package`), but their image has only Patroni's libraries. So these
 programs import no other part of haop; and haop imports only `transport`, `votes`, `pause_timer`, `wal_saver`,
-`maintenance`, `statistics`, and `slots` and `docker_socket`, which the guard runs, too.
+`commit_settings`, `maintenance`, `statistics`, and `slots` and `docker_socket`, which the guard runs, too.
 
 Until `haop up` has replaced them, haop also works with the containers of an older release. So these stay compatible:
 the paths of the launchers in /opt/haop, and the keys of watch.json and of `fault.Fault`.

@@ -49,7 +49,7 @@ def _to_leader(keys: etcd.Keys, conninfo: str) -> str:
 
 
 def save_wal(config: etcd.Document, conninfo: str) -> None:
-    """Save the WAL that only this node has; if that fails, report its acknowledged commits as lost.
+    """Save the WAL that only this node has; if that fails, report its commits.
 
     Hard links need no space, and the data directory is deleted next.
     """
@@ -63,8 +63,8 @@ def save_wal(config: etcd.Document, conninfo: str) -> None:
             wal_saver.save(config, wal, os.link)
         except OSError as error:
             wal_saver.log(f"the WAL of {config['name']} cannot be kept: {error}")
-            if loss := wal_saver.acknowledged_loss(config, wal, kept=None):
-                wal_saver.report(etcd.Keys.of_patroni(config), loss)
+            if commits := wal_saver.discarded_commits(config, wal, kept=None):
+                wal_saver.report(etcd.Keys.of_patroni(config), commits)
 
 
 def remove(data: Path) -> None:

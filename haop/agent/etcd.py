@@ -60,8 +60,8 @@ class Keys:
         members = sorted(config["etcd3"]["hosts"], key=lambda member: member.rpartition(":")[0] != own)
         return cls([f"https://{member}" for member in members], f"{config['namespace']}{config['scope']}/")
 
-    def read(self, *names: str) -> dict[str, Entry]:
-        """Read the named keys at one revision, linearizably.
+    def read(self, *names: str, revision: int = 0) -> dict[str, Entry]:
+        """Read the named keys at one revision, linearizably; 0 is the present revision.
 
         A name that ends in a slash stands for all keys below it.
         """
@@ -69,7 +69,8 @@ class Keys:
             {"key": self._key(name)} | ({"range_end": self._key(f"{name[:-1]}0")} if name.endswith("/") else {})
             for name in names
         ]
-        answer = self._transact({"success": [{"request_range": each} for each in ranges]})
+        earlier = {"revision": revision} if revision else {}
+        answer = self._transact({"success": [{"request_range": each | earlier} for each in ranges]})
         return {
             b64decode(found["key"]).decode().removeprefix(self._prefix): Entry(
                 b64decode(found.get("value", "")).decode(), int(found["mod_revision"])

@@ -9,19 +9,21 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from haop.agent import diverged_wal, etcd, start, wal_saver
+from haop.agent import diverged_wal, etcd, promotion_record, start, wal_saver
 from haop.agent.diverged_wal import Span
 
 _POLL_SECONDS = 2.0
 
 
-def mark(config: etcd.Document) -> None:
+def mark(config: etcd.Document, *, is_promoted: bool) -> None:
     """Record the timeline of this primary; Patroni calls back while the promotion is under way."""
     keys, data = etcd.Keys.of_patroni(config), Path(config["postgresql"]["data_dir"])
     newest = max((int(path.stem, 16) for path in data.glob("pg_wal/" + "[0-9A-F]" * 8 + ".history")), default=1)
     timeline = newest + 1 if (data / "standby.signal").exists() else newest
     value = json.dumps({"system": wal_saver.read(keys, "initialize").get("initialize"), "timeline": timeline})
     wal_saver.write(keys, _key(config), value)
+    if is_promoted:
+        promotion_record.write(config, timeline)
 
 
 def unmark_once_following(config: etcd.Document) -> None:
@@ -43,20 +45,21 @@ def unmark(config: etcd.Document) -> None:
 
 
 def report_missing_data(config: etcd.Document, conninfo: str) -> None:
-    """Record the loss, if this node without WAL is marked, and its commits did not wait for a standby.
+    """Report the last commits of this node without WAL, if it is marked.
 
     Raises:
         subprocess.CalledProcessError: the server at `conninfo` does not answer.
     """
     keys, node = etcd.Keys.of_patroni(config), config["name"]
-    state = wal_saver.read(keys, _key(config), "losses/covered/", *wal_saver.SYNC_KEYS)
+    state = wal_saver.read(keys, _key(config), "losses/covered/", "initialize")
     marked = json.loads(state.get(_key(config), "null"))
-    if not marked or marked["system"] != state.get("initialize") or wal_saver.commits_waited(state, marked["timeline"]):
+    if not marked or marked["system"] != state.get("initialize"):
         return
     span = last_shared(wal_saver.history_of(config, conninfo), marked["timeline"])
     if span and span.end is not None and f"losses/covered/{span.timeline}-{span.end}" not in state:
-        why = f"Patroni promoted a standby that no commit waited for, and {node} has lost its data"
-        wal_saver.report(keys, wal_saver.loss_of(node, span.timeline, span.end, None, why))
+        timeline = marked["timeline"]
+        cause = wal_saver.cause_of(wal_saver.read_sync_keys(keys, timeline), timeline, f"{node} has lost its data")
+        wal_saver.report(keys, wal_saver.report_of(node, span.timeline, span.end, None, cause))
 
 
 def last_shared(primary: Sequence[Span], timeline: int) -> Span | None:
@@ -80,7 +83,10 @@ def main() -> None:
 
     Patroni passes the event, the role and the cluster's name.
     """
-    (mark if sys.argv[2] == "primary" else unmark_once_following)(start.patroni_config())
+    if sys.argv[2] == "primary":
+        mark(start.patroni_config(), is_promoted=sys.argv[1] == "on_role_change")
+    else:
+        unmark_once_following(start.patroni_config())
 
 
 if __name__ == "__main__":

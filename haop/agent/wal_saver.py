@@ -1,4 +1,4 @@
-"""Keeps the WAL that a rewind or a clone is about to discard, and reports its acknowledged commits as lost.
+"""Keeps the WAL that a rewind or a clone is about to discard, and reports its commits.
 
 The WAL goes where the node script of one machine puts it, and `haop.core.engines.discarded_wal` collects it from there.
 The loss goes to etcd, where `haop.core.project.losses` reads it for every operator and for the notifier.
@@ -13,16 +13,32 @@ import time
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
-from haop.agent import diverged_wal, etcd
+from haop.agent import commit_settings, diverged_wal, etcd
 from haop.agent.diverged_wal import Diverged, Span, lsn_of
 from haop.agent.transport import RequestFailed
 
 T = TypeVar("T")
 
-SYNC_KEYS = ("config", "initialize", "sync-since")  # for `commits_waited`
+PROMOTIONS = "losses/promotions/"  # and the new timeline; see `promotion_record`
+JUDGED = "losses/judged/"  # and the node that `haop failover` is promoting
 _RETRY_SECONDS = 2.0
+_RECORD_ATTEMPTS = 5
+
+
+class Cause(NamedTuple):
+    """Why commits are gone, and whether clients may have seen them acknowledged, as far as haop can see."""
+
+    text: str
+    is_loss: bool
+
+
+class Report(NamedTuple):
+    """Commits that are gone, with the fields of a `haop.core.state.records.failover.Loss`."""
+
+    fields: etcd.Document
+    is_loss: bool  # else they were waiting for a standby
 
 
 def find(config: etcd.Document, conninfo: str) -> Diverged | None:
@@ -48,27 +64,66 @@ def save(config: etcd.Document, wal: Diverged, store: Callable[[Path, Path], obj
     extent = f"{wal.timeline}-{lsn_of(wal.begin)}-{lsn_of(wal.end)}".replace("/", "_")
     folder = next(discarded.glob(f"{extent}-*"), discarded / f"{extent}-{now:%Y%m%dT%H%M%SZ}")
     kept = f".haop/salvage/{node}-{folder.name} of the first operator to run haop salvage list or haop up"
-    loss = acknowledged_loss(config, wal, kept=kept)
+    commits = discarded_commits(config, wal, kept=kept)
     if not folder.exists():
-        _fill(folder, wal, store, loss)
-    if loss:
-        report(keys, loss)
+        _fill(folder, wal, store, commits.fields if commits and commits.is_loss else None)
+    if commits:
+        report(keys, commits)
     log(f"WAL that only {node} has, {lsn_of(wal.begin)} to {lsn_of(wal.end)}, is kept in {folder}")
 
 
-def acknowledged_loss(config: etcd.Document, wal: Diverged, *, kept: str | None) -> etcd.Document | None:
-    """The loss that discarding this WAL causes; None if it has no acknowledged commit."""
-    node = config["name"]
-    if not wal.may_have_commits or commits_waited(read(etcd.Keys.of_patroni(config), *SYNC_KEYS), wal.timeline):
+def discarded_commits(config: etcd.Document, wal: Diverged, *, kept: str | None) -> Report | None:
+    """Return the report of discarding this WAL; None if it has no commit."""
+    if not wal.may_have_commits:
         return None
-    why = f"Patroni promoted a standby without them, and {node} has discarded them to follow it"
-    return loss_of(node, wal.timeline, wal.begin, wal.end, why, kept=kept)
+    node, state = config["name"], read_sync_keys(etcd.Keys.of_patroni(config), wal.timeline)
+    cause = cause_of(state, wal.timeline, f"{node} has discarded them to follow it")
+    if not cause.is_loss and (why := _own_reason(config, _promotion_after(state, wal.timeline))):
+        cause = Cause(f"{cause.text}; {why}", is_loss=True)
+    return report_of(node, wal.timeline, wal.begin, wal.end, cause, kept=kept)
+
+
+def _own_reason(config: etcd.Document, promotion: etcd.Document) -> str | None:
+    """Say why commits that this node discards were acknowledged, where only this node can tell."""
+    node = config["name"]
+    # Patroni takes a failed standby from the synchronous ones, also if the others still lack what it has confirmed.
+    if node not in (promotion.get("considered") or [node]):
+        return f"{node} had received them as a standby, and Patroni did not compare its WAL"
+    return (
+        commit_settings.reason([node]) if commit_settings.is_altered(Path(config["postgresql"]["data_dir"])) else None
+    )
+
+
+def read_sync_keys(keys: etcd.Keys, timeline: int) -> dict[str, str]:
+    """Read the keys for `cause_of`, and wait some seconds for a new primary that has yet to record its promotion."""
+    for _ in range(_RECORD_ATTEMPTS):
+        state = read(keys, "config", "initialize", "sync-since", PROMOTIONS)
+        if not commits_waited(state, timeline) or _promotion_after(state, timeline):
+            break
+        time.sleep(_RETRY_SECONDS)
+    return state
+
+
+def cause_of(state: Mapping[str, str], timeline: int, fate: str) -> Cause:
+    """Judge the commits at the end of a timeline by the keys of etcd; `fate` says what has become of their node."""
+    text = f"Patroni promoted a standby without them, and {fate}"
+    if not commits_waited(state, timeline):
+        return Cause(text, is_loss=True)
+    why = _promotion_after(state, timeline).get("why")
+    return Cause(f"{text}; {why}", is_loss=True) if why else Cause(text, is_loss=False)
+
+
+def _promotion_after(state: Mapping[str, str], timeline: int) -> etcd.Document:
+    """Return the record of the promotion that has ended a timeline; empty if there is none."""
+    records = {int(key.removeprefix(PROMOTIONS)): json.loads(state[key]) for key in state if key.startswith(PROMOTIONS)}
+    later = (records[each] for each in sorted(records) if each > timeline)
+    return next((each for each in later if each["system"] == state.get("initialize")), {})
 
 
 def commits_waited(state: Mapping[str, str], timeline: int) -> bool:
-    """Whether the commits at the end of a timeline waited for a standby, by these keys of etcd.
+    """Whether the cluster was synchronous at the end of a timeline, by these keys of etcd.
 
-    Patroni then promotes only a standby that has all acknowledged ones: the discarded commits were still waiting.
+    By itself, Patroni then promotes only a standby that has every commit which a standby has confirmed.
     """
     since = json.loads(state.get("sync-since", "{}"))  # haop.core.engines.patroni.dynamic_configuration writes it
     is_earlier = "system" in since and since["system"] == state.get("initialize") and timeline < since["timeline"]
@@ -79,17 +134,19 @@ def log(message: str) -> None:
     sys.stderr.write(f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S}.000 UTC [{os.getpid()}] WARNING:  haop: {message}\n")
 
 
-def loss_of(
-    node: str, timeline: int, begin: int, end: int | None, why: str, *, kept: str | None = None
-) -> etcd.Document:
-    """The fields of a `haop.core.project.losses.Loss`."""
+def report_of(
+    node: str, timeline: int, begin: int, end: int | None, cause: Cause, *, kept: str | None = None
+) -> Report:
+    """Return the report of the commits in a range of a node's WAL."""
     at = f"{datetime.now(UTC):%Y-%m-%d %H:%M:%S} UTC"
-    return {"node": node, "timeline": timeline, "begin": begin, "end": end, "why": why, "kept": kept, "at": at}
+    fields = {"node": node, "timeline": timeline, "begin": begin, "end": end, "why": cause.text, "kept": kept, "at": at}
+    return Report(fields, cause.is_loss)
 
 
-def report(keys: etcd.Keys, loss: etcd.Document) -> None:
-    """Record a loss in etcd as open, once etcd answers."""
-    write(keys, "losses/open/{node}-{timeline}-{begin}-{end}".format_map(loss), json.dumps(loss))
+def report(keys: etcd.Keys, commits: Report) -> None:
+    """Record commits in etcd as lost or as discarded, once etcd answers."""
+    name = "{node}-{timeline}-{begin}-{end}".format_map(commits.fields)
+    write(keys, f"losses/{'open' if commits.is_loss else 'discarded'}/{name}", json.dumps(commits.fields))
 
 
 def read(keys: etcd.Keys, *names: str) -> dict[str, str]:

@@ -62,6 +62,8 @@ class Verdict:
     ahead: str | None = None  # a node that has WAL which it lacks
     rival: bool = False  # that node is on another timeline with the same number
     unknown: tuple[str, ...] = ()  # the nodes whose WAL could show that nothing is lost
+    # It has no risk only because commits waited: the last primary may have later ones that did not.
+    relies_on_waiting: bool = False
 
 
 def may_promote(record: Confirmations, name: str, copies: Mapping[str, KnownWal], accept: AcceptedLoss) -> Verdict:
@@ -90,12 +92,12 @@ def may_promote(record: Confirmations, name: str, copies: Mapping[str, KnownWal]
         for each, copy in copies.items()
         if (copy.exact or each == name) and copy.history.timeline >= record.timeline
     }
-    if (record.primaries and record.primaries <= known) or (record.archive and ARCHIVE in known):
+    if record.primaries and record.primaries <= known:
         return Verdict(allowed=True)
     passed = {standby for standby, last in record.removed.items() if not own.is_behind(last)}
     unknown = sorted(record.standbys - known - passed)
-    if len(unknown) < record.quorum:
-        return Verdict(allowed=True)
+    if len(unknown) < record.quorum or (record.archive and ARCHIVE in known):
+        return Verdict(allowed=True, relies_on_waiting=True)
     if record.quorum:
         why = f"{' or '.join(unknown)} may have confirmed later commits"
     else:

@@ -123,6 +123,7 @@ ALERTS = (
     NO_PRIMARY,
     Alert("HaopTwoPrimaries", "critical", 0, "More than one node accepts writes"),
     COMMITS_LOST,
+    Alert("HaopCommitsDiscarded", "info", 0, "A failover has discarded unconfirmed commits", is_notice=True),
     OTHER_DATA,
     GUARD_ABSENT,
     Alert("HaopGuardPaused", "warning", 60 * _MINUTE, "The guard has been paused for an hour"),

@@ -17,10 +17,10 @@ _OUTAGE_SECONDS, _REBUILDING_SECONDS = 180.0, 6 * 3600.0
 _RESTARTS = {STACK_STOPPED, "up", "restart"}
 _NO_PRIMARY = {"no-primary", "source-no-primary", "source-stopped"}
 _NEVER_PLANNED = {
-    "backup-disk-full", "backup-second-writer", "certificate-ends", "commits-lost", "connections-full",
-    "connections-high", "connections-short", "deadlocks", "disk-filling", "disk-full", "disk-short", "disk-unwritable",
-    "fence-broken", "fence-failed", "follower-silent", "out-of-memory", "record-damaged", "source-silent", "superseded",
-    "transaction-id-age", "two-primaries",
+    "backup-disk-full", "backup-second-writer", "certificate-ends", "commits-discarded", "commits-lost",
+    "connections-full", "connections-high", "connections-short", "deadlocks", "disk-filling", "disk-full", "disk-short",
+    "disk-unwritable", "fence-broken", "fence-failed", "follower-silent", "out-of-memory", "record-damaged",
+    "source-silent", "superseded", "transaction-id-age", "two-primaries",
 }  # fmt: skip
 
 

@@ -82,6 +82,9 @@ def messages_of_incident(site, last):
     sent = [
         {"title": each["title"], **dict(re.findall(r"(?m)^(\w+): (.*)", each["message"]))} for each in receiver.messages
     ]
+    notices = [each for each in sent if each.get("More") == "haop explain commits-discarded"]  # if some were waiting
+    sent = [each for each in sent if each not in notices]
+    assert len(notices) <= 1
     assert len(sent) <= 3
     assert all(each["title"].startswith(f"{NAME}: ") for each in sent)
     assert (last in sent[-1]["title"], sent[-1]["Writes"].partition(";")[0]) == (True, "work")

@@ -242,10 +242,10 @@ def _standby(node: str | None, to: str | None) -> str | None:
 def acknowledge(ctx: typer.Context) -> None:
     """Acknowledge a loss of commits, logical slots or files.
 
-    haop status reports them as commits-lost, logical-slot-lost, files-deletion-held and application-stale, and an
-    emptied mount as file-backup-failed, until you run this. If commits or slots were lost, the others need a second
-    run. A follower then deletes the files that its source has deleted, and an emptied mount's last full snapshot may
-    expire; no other data change. haop events keeps what was lost, and who acknowledged it.
+    haop status reports them as commits-lost, commits-discarded, logical-slot-lost, files-deletion-held and
+    application-stale, and an emptied mount as file-backup-failed, until you run this. If commits or slots were lost,
+    the others need a second run. A follower then deletes the files that its source has deleted, and an emptied mount's
+    last full snapshot may expire; no other data change. haop events keeps what was lost, and who acknowledged it.
 
     \b
     Examples:

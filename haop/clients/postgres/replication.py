@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from psycopg import errors, sql
 from psycopg.rows import dict_row
 
+from haop.agent import commit_settings
 from haop.clients.postgres.connection import BoundedConnection, query
 from haop.clients.postgres.observe import parse_timeline_history
 from haop.clients.postgres.settings import configuration_error
@@ -138,6 +139,11 @@ def base_backup_awaits_checkpoint(connection: BoundedConnection) -> bool:
     """Return whether a base backup has not begun yet, because the server writes its checkpoint."""
     statement = "SELECT FROM pg_stat_progress_basebackup WHERE phase = 'waiting for checkpoint to finish'"
     return connection.execute(statement).rowcount > 0
+
+
+def why_commits_did_not_wait(connection: BoundedConnection) -> str | None:
+    """Name the settings of the server, a role or a database with which commits wait for no standby; None if none."""
+    return commit_settings.reason([holder for (holder,) in connection.execute(commit_settings.QUERY.encode())])
 
 
 def write_token(connection: BoundedConnection, token: str) -> Lsn:

@@ -121,8 +121,7 @@ def _durability(spec: ClusterSpec, node: str, server: ServerFacts) -> Iterator[F
             code="commit-not-durable",
             severity=Severity.WARNING,  # it may be meant, as for a queue
             node=node,
-            message=f"synchronous_commit is off or local for {', '.join(roles)}: "
-            "a failover can lose these commits without a report",
+            message=f"synchronous_commit is off or local for {', '.join(roles)}: a failover can lose these commits",
             hint=superuser_sql(*(f"ALTER {role} RESET synchronous_commit" for role in roles)),
         )
 

@@ -1,6 +1,9 @@
 """Losses of acknowledged commits that no operator has acknowledged yet: the record `losses/open.json`.
 
 Over several hosts it is a copy of the record in etcd (`shared_losses`), for the time when etcd is down or has lost it.
+
+Discarded commits that were waiting for a standby are no loss, unless their session had turned that wait off. They have
+a record of their own, and a finding that changes no exit code.
 """
 
 import json
@@ -8,10 +11,11 @@ import logging
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
+from typing import TYPE_CHECKING
 
 from haop.core.project import Project
 from haop.core.state.record import Damaged
-from haop.core.state.records.failover import LOSSES_FOLDER, OPEN_LOSSES, Loss
+from haop.core.state.records.failover import DISCARDED_COMMITS, LOSSES_FOLDER, OPEN_LOSSES, Loss
 from haop.core.state.records.operations import SALVAGE
 from haop.errors import ConnectionFailed, HaopError
 from haop.model.finding import Finding, Severity
@@ -19,6 +23,9 @@ from haop.model.hint import Hint
 from haop.model.lsn import Lsn
 from haop.system import state_file
 from haop.system.clock import SYSTEM_CLOCK
+
+if TYPE_CHECKING:
+    from haop.core.project.shared_losses import SharedLosses
 
 _LOG = logging.getLogger(__name__)
 
@@ -45,15 +52,26 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
     Raises:
         HaopError: the record is damaged.
     """
-    known = read(project)
+    return _synced(project, _shared(project, silent))
+
+
+def _shared(project: Project, silent: Collection[str]) -> "SharedLosses | None":
+    """Return etcd's record; None on one machine, or if etcd does not answer."""
     if not project.spec.hosts or not (project.tls / "haop.key").exists():
-        return known
+        return None
     from haop.core.project import shared_losses  # noqa: PLC0415 - loads TLS, only for clusters over hosts
 
     try:
-        shared = shared_losses.read(project, silent)
+        return shared_losses.read(project, silent)
     except ConnectionFailed:
+        return None
+
+
+def _synced(project: Project, shared: "SharedLosses | None") -> list[Loss]:
+    known = read(project)
+    if shared is None:
         return known
+    from haop.core.project import shared_losses  # noqa: PLC0415 - see above
 
     in_etcd = {loss.identity: loss for loss in (Loss(**each) for each in shared.found)}
 
@@ -71,11 +89,12 @@ def refresh(project: Project, silent: Collection[str] = ()) -> list[Loss]:
 
 
 def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding]:
-    """Yield an error finding for each recorded loss of commits that awaits `haop acknowledge`.
+    """Yield an error for each recorded loss of commits that awaits `haop acknowledge`, and one info for discarded ones.
 
     The findings name no node, so that they block no switchover. `silent` has the addresses of hosts that do not answer.
     """
-    for recorded in refresh(project, silent):
+    shared = _shared(project, silent)
+    for recorded in _synced(project, shared):
         loss = replace(recorded, kept=" and ".join(_salvaged(project, recorded)) or recorded.kept)
         yield Finding(
             code="commits-lost",
@@ -83,6 +102,24 @@ def findings(project: Project, silent: Collection[str] = ()) -> Iterator[Finding
             message=f"acknowledged writes {'are' if loss.end else 'may be'} lost: {loss}",
             hint="find out what your application must write again, then: haop acknowledge",
         )
+    if discarded := _discarded(project, shared):
+        *earlier, newest = discarded
+        more = f" (and {len(earlier)} earlier)" if earlier else ""
+        # Without a hint, which would change the exit code of `haop status --strict`.
+        yield Finding(
+            code="commits-discarded",
+            severity=Severity.INFO,
+            message=f"unconfirmed commits {'were' if newest.end else 'may have been'} discarded{more}; only a session "
+            f"that set synchronous_commit off or local has lost any: {newest}",
+        )
+
+
+def _discarded(project: Project, shared: "SharedLosses | None") -> list[Loss]:
+    """Return the discarded commits that await `haop acknowledge`, the oldest first."""
+    found = [*(DISCARDED_COMMITS.read_if_intact(project) or ())]
+    if shared:
+        found += [loss for each in shared.discarded if shared.is_open((loss := Loss(**each)).identity)]
+    return sorted(found, key=lambda each: each.at)
 
 
 def _salvaged(project: Project, loss: Loss) -> Iterator[str]:
@@ -113,6 +150,16 @@ def add(project: Project, loss: Loss) -> None:
         _LOG.warning("cannot store the loss of %s: %s", loss, error)
 
 
+def add_discarded(project: Project, commits: Loss) -> None:
+    """Record discarded commits that no standby had confirmed. An error is only logged, as in `add`."""
+    try:
+        with _locked(project):
+            others = [each for each in _discarded(project, None) if each.identity != commits.identity]
+            DISCARDED_COMMITS.write(project, [*others, commits])
+    except (HaopError, OSError) as error:
+        _LOG.warning("cannot store that haop has discarded %s: %s", commits, error)
+
+
 def withdraw_unmeasured(project: Project, node: str) -> None:
     """Remove a node's losses of commits that have no end LSN from the local record.
 
@@ -134,20 +181,22 @@ def add_reported(project: Project, loss: Loss) -> None:
 
 
 def acknowledge(project: Project) -> list[Loss]:
-    """Move each recorded loss of commits into the audit trail, which ends its finding; return those losses.
+    """Move the recorded lost and discarded commits into the audit trail, which ends their findings; return them.
 
     Raises:
         HaopError: over hosts, etcd has no quorum.
     """
-    refresh(project)
+    shared = _shared(project, ())
+    _synced(project, shared)
     with _locked(project):
-        known = read(project)
-        for loss in known:
+        known = {"lost": read(project), "discarded": _discarded(project, shared)}
+        for fate, loss in ((fate, loss) for fate, found in known.items() for loss in found):
             if project.spec.hosts:
                 _close_in_etcd(project, loss)
-            project.record("acknowledge", "done", at=SYSTEM_CLOCK.now(), node=loss.node, detail=f"lost: {loss}")
+            project.record("acknowledge", "done", at=SYSTEM_CLOCK.now(), node=loss.node, detail=f"{fate}: {loss}")
         OPEN_LOSSES.remove(project)
-    return known
+        DISCARDED_COMMITS.remove(project)
+    return [*known["lost"], *known["discarded"]]
 
 
 def _close_in_etcd(project: Project, loss: Loss) -> None:

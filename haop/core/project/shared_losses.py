@@ -23,6 +23,7 @@ class SharedLosses:
     """A snapshot of the losses that etcd has recorded."""
 
     found: tuple[Mapping[str, Any], ...]  # the fields of each `Loss`, also of the closed ones
+    discarded: tuple[Mapping[str, Any], ...]  # the same for commits that haop takes for unacknowledged
     closed: frozenset[Identity]
     covered: frozenset[tuple[int, int]]  # the timeline and position of forks whose loss a promotion has reported
 
@@ -38,9 +39,10 @@ class SharedLosses:
 def read(project: Project, silent: Collection[str] = ()) -> SharedLosses:
     """Read the recorded losses of commits from etcd, without asking the members at the addresses `silent`."""
     members = [member for member in client.members(project.spec) if member.host not in silent]
-    keys = (_etcd_prefix(project, kind) for kind in ("open", "closed", "covered"))
-    found, closed, covered = ([*map(json.loads, each)] for each in client.read_journal(members, project.tls, *keys))
-    return SharedLosses(tuple(found), frozenset(map(tuple, closed)), frozenset(map(tuple, covered)))
+    keys = (_etcd_prefix(project, kind) for kind in ("open", "discarded", "closed", "covered"))
+    journals = client.read_journal(members, project.tls, *keys)
+    found, discarded, closed, covered = (tuple(map(json.loads, each)) for each in journals)
+    return SharedLosses(found, discarded, frozenset(map(tuple, closed)), frozenset(map(tuple, covered)))
 
 
 def add(project: Project, loss: Identity, fields: Mapping[str, Any]) -> None:

@@ -3,13 +3,16 @@
 import json
 import re
 import shutil
+from dataclasses import replace
+from functools import partial
 
+import psutil
 import pytest
 
 from haop.core.cluster import Cluster
 from haop.core.engines.patroni import survey
 from haop.core.operations import salvage, status
-from haop.core.project import load
+from haop.core.project import load, toml_text
 from haop.system.waiting import wait_until
 from tests import support
 from tests.findings import assert_outcome, problems
@@ -163,6 +166,88 @@ def test_a_lag_prevents_the_failover_and_the_accepted_loss_is_reported_once(haop
     command(haop, shop, "acknowledge")
     start(shop, old)
     assert (lost(shop), [wal["node"] for wal in kept(haop, shop)]) == ([], [old])
+
+
+@pytest.fixture
+def sync(haop, shop):
+    """The shared cluster with durability sync, once Patroni has recorded both standbys as synchronous."""
+    config = shop.project.root / "haop.toml"
+    with support.replaced_text(config, toml_text.with_key(config.read_text(), "cluster", "durability", "sync")):
+        assert command(haop, shop, "up", "--yes").code == 0
+        cluster = Cluster.of(load(shop.project.root))
+        await_synchronous(cluster, *names(cluster)[1:])
+        yield cluster
+
+
+def await_synchronous(shop, *standbys):
+    def are_recorded():
+        recorded = survey.read(shop.engine).last_leader
+        return (recorded.synchronous, recorded.quorum) == ({*standbys}, len(standbys) - 1)
+
+    until(are_recorded, f"{standbys} to be synchronous")
+
+
+def test_with_sync_waiting_commits_are_told_but_are_no_loss(haop, sync, receiver):
+    old, *standbys = names(sync)
+    withhold_wal(sync, *standbys)
+    with support.connect(sync, old, replace(sync.accounts.admin, database="postgres")) as client:
+        client.leave_running(COMMIT)
+        until(lambda: support.sql(sync, old, "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), "its wait")
+        fail_over(sync, old)
+        client.close()
+    start(sync, old)
+    until(lambda: not problems(sync), "a healthy cluster")
+    found, (wal,) = codes(sync)["commits-discarded"], kept(haop, sync)
+    assert (f".haop/salvage/{wal['name']}" in found.message, found.hint) == (True, None)
+    assert command(haop, sync, "status").code == 0
+    until(lambda: any("unconfirmed commits were discarded" in each for each in receiver.titles()), "the message")
+    command(haop, sync, "acknowledge")
+    assert "commits-discarded" not in codes(sync)
+
+
+def test_with_sync_commits_that_a_setting_did_not_let_wait_are_lost(sync):
+    old, *standbys = names(sync)
+    support.sql(sync, old, "ALTER DATABASE postgres SET synchronous_commit = local")
+    for name in standbys:
+        until(partial(support.sql, sync, name, "SELECT WHERE current_setting('synchronous_commit') = 'local'"), name)
+    withhold_wal(sync, *standbys)
+    support.sql(sync, old, COMMIT)
+    fail_over(sync, old)
+    start(sync, old)
+    support.sql(sync, support.primary_of(sync), "ALTER DATABASE postgres RESET synchronous_commit")
+    (message,) = lost(sync)
+    assert "synchronous_commit is off or local for database postgres" in message
+
+
+def test_with_sync_commits_that_patronictl_failover_discards_are_lost(sync):
+    old, lagging, confirming = names(sync)
+    withhold_wal(sync, lagging)
+    support.sql(sync, old, COMMIT)
+    (patroni, *_) = psutil.Process(sync.runtime.containers(old).inspect(old)["State"]["Pid"]).children()
+    patroni.suspend()  # or it might take the next node that fails from the synchronous ones
+    for name in (confirming, old):
+        sync.runtime.kill(name)
+    until(lambda: not survey.read(sync.engine).leader, "the end of the lease")
+    patronictl = ("/opt/patroni/bin/patronictl", "-c", "/etc/haop/patroni.yml")
+    sync.runtime.containers(lagging).execute(lagging, *patronictl, "failover", "--candidate", lagging, "--force")
+    fail_over(sync)
+    start(sync, old)
+    (message,) = lost(sync)
+    assert f"{lagging} was promoted on request" in message
+    start(sync, confirming)
+
+
+def test_with_sync_commits_that_only_a_failed_standby_had_confirmed_are_lost(sync):
+    old, lagging, confirming = names(sync)
+    withhold_wal(sync, lagging)
+    support.sql(sync, old, COMMIT)
+    sync.runtime.kill(confirming)
+    await_synchronous(sync, lagging)
+    fail_over(sync, old)
+    start(sync, confirming)
+    (message,) = lost(sync)
+    assert f"{confirming} had received them as a standby" in message
+    start(sync, old)
 
 
 def test_a_former_primary_that_is_removed_before_it_has_rejoined_may_have_lost_commits(haop, shop):

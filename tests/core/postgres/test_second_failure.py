@@ -4,6 +4,7 @@ Local only: tests/unit/simulation searches the timings, and tests/soak runs such
 """
 
 import json
+from functools import partial
 import re
 
 import pytest
@@ -59,6 +60,31 @@ def test_neither_a_marker_nor_a_name_promotes_a_standby_that_may_lack_writes(sho
     assert run("failover", "--yes").code == 0
     assert support.sql(shop, "db2", f"{ROWS} HAVING NOT pg_is_in_recovery()") == [(100,)]
     assert run("up").code == 0
+    commits_that_did_not_wait_are_reported(shop, run)
+
+
+def commits_that_did_not_wait_are_reported(shop, run):
+    def findings(code):
+        done = run("status", "--json")
+        assert done.code == code, done.out
+        return {each["code"]: each["message"] for each in json.loads(done.out)["findings"]}
+
+    assert "the commits in the WAL of db1" in findings(0)["commits-discarded"]
+    assert run("acknowledge").code == 0
+    assert "commits-discarded" not in findings(0)
+
+    support.sql(shop, "db2", "ALTER DATABASE postgres SET synchronous_commit = local")
+    for standby in ("db1", "db3"):
+        has_setting = partial(
+            support.sql, shop, standby, "SELECT WHERE current_setting('synchronous_commit') = 'local'"
+        )
+        wait_until(has_setting, deadline=30, waiting_for=f"the setting on {standby}")
+        support.cut_stream(shop, standby)
+    support.sql(shop, "db2", "INSERT INTO paid VALUES (0)")
+    lose_disk(shop, "db2")
+    assert run("failover", "--yes").code == 3
+    assert support.sql(shop, support.primary_of(shop), ROWS) == [(100,)]
+    assert "synchronous_commit is off or local for database postgres" in findings(3)["commits-lost"]
 
 
 def failover_plan(run):

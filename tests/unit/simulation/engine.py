@@ -278,6 +278,7 @@ def replace_input_and_output(patched) -> None:
         above_timeline=Connection.above_timeline,
         fill_histories=lambda *_: None,
         ensure_slots=lambda *_: None,
+        why_commits_did_not_wait=lambda _: None,
     )
     empty = unconfirmed_standbys._Record(frozenset(), {})
 
@@ -297,6 +298,7 @@ def replace_input_and_output(patched) -> None:
         (recovery, "wait_until", wait_until),
         (guard_actions, "guard_hold", SimpleNamespace(await_promotion_allowed=lambda _: None)),
         (losses, "add", lambda project, _: setattr(project.world, "reported", True)),
+        (losses, "add_discarded", lambda *_: None),
         (unconfirmed_standbys, "_read", lambda project: project.behind),
         (unconfirmed_standbys, "_write", lambda project, record: setattr(project, "behind", record)),
         (unconfirmed_standbys, "forget", lambda project: setattr(project, "behind", empty)),

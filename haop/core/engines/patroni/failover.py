@@ -131,6 +131,7 @@ class Failover:
         if self._nodes.observe().primary:  # Patroni has already failed over
             return plan
         with progress.step(f"Patroni promotes {plan.node}"):
+            reported_loss.mark_judged(self._nodes, plan.node)
             self._nodes.request(plan.node, "/failover", {"candidate": plan.node})
             await_primary(self._nodes, plan.node)
             note("promoted", plan.node)

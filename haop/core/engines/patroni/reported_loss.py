@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from haop.agent.wal_saver import commits_waited
+from haop.agent.wal_saver import JUDGED, cause_of
 from haop.clients.etcd import client
 from haop.core.engines.patroni import survey
 from haop.core.engines.patroni.control import PatroniNodes
@@ -13,6 +13,7 @@ from haop.core.state.records.failover import Loss
 from haop.errors import ConnectionFailed, HaopError
 
 _MARKS = "losses/primary/"
+_JUDGED_SECONDS = 60  # until the node has the leader key
 
 
 @contextmanager
@@ -24,6 +25,12 @@ def once(nodes: PatroniNodes, *, accept_loss: bool) -> Iterator[None]:
         with suppress(HaopError):  # the loss stays reported, at worst twice
             if any(each.end is None and each.timeline == fork.timeline for each in losses.refresh(nodes.project)):
                 shared_losses.mark_fork_reported(nodes.project, fork)
+
+
+def mark_judged(nodes: PatroniNodes, name: str) -> None:
+    """Tell a node that haop requests its promotion, and has reported any risk (`haop.agent.promotion_record`)."""
+    with suppress(ConnectionFailed):  # the node then reports commits that were only waiting as lost
+        client.claim(nodes.voters(), nodes.project.tls, nodes.key(JUDGED + name), name, _JUDGED_SECONDS, renew=True)
 
 
 def forget_primary(nodes: PatroniNodes, name: str) -> None:
@@ -43,9 +50,9 @@ def report_removed_primaries(nodes: PatroniNodes) -> None:
     for name in sorted(removed):
         mark = json.loads(keys[_MARKS + name])
         fork = next((each for each in reversed(primary.server.forks) if each.timeline <= mark["timeline"]), None)
-        is_ours = mark["system"] == keys.get("initialize") and not commits_waited(keys, mark["timeline"])
+        is_ours = mark["system"] == keys.get("initialize")
         if fork and is_ours and (fork.timeline, fork.at.position) not in shared_losses.read(nodes.project).covered:
-            why = f"Patroni promoted a standby that no commit waited for, and {name} was removed before it rejoined"
-            loss = Loss(node=name, timeline=fork.timeline, begin=fork.at.position, end=None, why=why)
-            losses.add(nodes.project, loss)
+            cause = cause_of(keys, mark["timeline"], f"{name} was removed before it rejoined")
+            loss = Loss(node=name, timeline=fork.timeline, begin=fork.at.position, end=None, why=cause.text)
+            (losses.add if cause.is_loss else losses.add_discarded)(nodes.project, loss)
         forget_primary(nodes, name)

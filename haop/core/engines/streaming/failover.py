@@ -284,6 +284,8 @@ class Failover:
             at = replication.standby_position(standby)
             own = History(at.timeline, max([at.received, *(each.reached for each in salvaged)]), at.forks)
             verdict = self._require_all_writes(status, done, own)
+            if verdict.relies_on_waiting:
+                verdict = self._with_commits_that_did_not_wait(standby, status, done, own, verdict)
             loss = self._loss(standby, status, done, own, verdict) if verdict.risk else None
             done = replace(done, confirmed=loss is None, risk=verdict.risk if loss else None)
             if loss:
@@ -318,6 +320,22 @@ class Failover:
             reason = "; ".join([str(verdict.risk), *done.salvage_summaries])
             hint = hints.after_refusal(members, members.observe(self._silent), done.node, verdict)
             raise HaopError(f"primary fenced; no standby promoted: {reason}", hint=hint)
+        return verdict
+
+    def _with_commits_that_did_not_wait(
+        self, standby: BoundedConnection, status: ClusterStatus, done: Promotion, own: History, verdict: Verdict
+    ) -> Verdict:
+        """Return the verdict with a risk if a setting let commits skip the wait; else record the unconfirmed commits.
+
+        The promotion goes on in both cases: whoever has turned the wait off has accepted that risk.
+        """
+        members = self._members
+        unread = replace(verdict, unknown=tuple(sorted(members.promotions.last_primaries)))
+        if why := replication.why_commits_did_not_wait(standby):
+            return replace(unread, risk=f"{done.node} may lack acknowledged writes: {why}")
+        without = replace(unread, risk=f"{done.node} was promoted without the last primary's WAL")
+        if commits := self._loss(standby, status, done, own, without):
+            losses.add_discarded(members.project, commits)
         return verdict
 
     def _loss(

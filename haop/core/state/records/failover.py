@@ -118,6 +118,13 @@ OPEN_LOSSES = Record(
     repair="look for losses in haop events, then remove the file",
     reserved=True,
 )
+DISCARDED_COMMITS = Record(
+    "losses/discarded.json",
+    list[Loss],
+    about="Discarded commits that no standby had confirmed, until `haop acknowledge`.",
+    deleted=Deleted.WITH_DATA,
+    repair="remove the file",
+)
 UNCONFIRMED_STANDBYS = Record(
     "guard/behind.json",
     dict[str, Any],
