@@ -85,11 +85,7 @@ def test_compose_commands_on_the_whole_stack_cause_no_failover_and_no_half_state
 def test_owner_is_told_when_a_reboot_ends_a_guard_that_nothing_starts_again(either, haop):
     root, toml = either.project.root, either.project.root / "haop.toml"
     at, ended = ("-C", str(root)), "the guard was ended, as by a reboot, and nothing starts it again"
-    with (
-        Receiver().running() as receiver,
-        support.replaced_text(toml, f"{toml.read_text()}\n[notify]\n"),
-        support.replaced_text(root / ".env", (root / ".env").read_text()),
-    ):
+    with Receiver().running() as receiver, support.replaced_text(toml, f"{toml.read_text()}\n[notify]\n"):
         with_notify_urls(either, receiver.url)
         for command in (("up", "--yes"), ("guard", "stop"), ("up", "--yes")):
             assert haop(*at, *command).code == 0

@@ -191,7 +191,7 @@ def test_with_sync_waiting_commits_are_told_but_are_no_loss(haop, sync, receiver
     old, *standbys = names(sync)
     withhold_wal(sync, *standbys)
     with support.connect(sync, old, replace(sync.accounts.admin, database="postgres")) as client:
-        client.leave_running(COMMIT)
+        client.pgconn.send_query(COMMIT.encode())  # without waiting for the answer
         until(lambda: support.sql(sync, old, "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), "its wait")
         fail_over(sync, old)
         client.close()

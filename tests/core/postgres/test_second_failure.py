@@ -4,8 +4,8 @@ Local only: tests/unit/simulation searches the timings, and tests/soak runs such
 """
 
 import json
-from functools import partial
 import re
+from functools import partial
 
 import pytest
 
