@@ -64,7 +64,7 @@ ENV_HEAD = """
 ## .env
 
 This file is beside `haop.toml`, and is not your application's `.env`. Keep the file secret and out of git; some setups
-need [a copy elsewhere](backups.md#what-else-to-keep-elsewhere). haop refuses the file if other users can read it.
+need [a copy elsewhere](offsite.md#what-else-to-keep-elsewhere). haop refuses the file if other users can read it.
 
 Every value is a string, and `${NAME}` in a value is not expanded. The file may have keys of your own, for
 `[web.environment]`. For a protected container, the file needs no password of `postgres` or of your application.

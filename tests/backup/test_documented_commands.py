@@ -1,4 +1,4 @@
-"""The commands of docs/backups.md and docs/restore.md work as printed."""
+"""The commands of docs/backups.md, docs/offsite.md and docs/restore.md work as printed."""
 
 import os
 import pty
@@ -22,7 +22,7 @@ from tests.backup.support import (
 )
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ("backups.md", "restore.md")
+PAGES = ("backups.md", "offsite.md", "restore.md")
 TIME, BACKUP, PORT = "2026-01-31 11:59", "20260131T030000Z", "15432"  # the pages' placeholders
 COMMIT, ROW_COMMIT = "0/7A3F120", "0/7C01A90"
 ROWS_COMMIT, CONFLICTS = "0/7B90D48", "TABLE restored_20260131_141500.customers_conflicts"
@@ -278,4 +278,4 @@ def test_the_other_documented_commands_have_tests():
 
 @pytest.mark.quick
 def test_the_spanish_pages_have_the_same_commands():
-    assert recipes("es/copias.md", "es/restaurar.md") == recipes(*PAGES)
+    assert recipes("es/copias.md", "es/copia-externa.md", "es/restaurar.md") == recipes(*PAGES)

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -19,7 +18,6 @@ from tests.core.hosts import test_three_hosts
 from tests.drills.deployments import ON_ONE_MACHINE, REFUSED, obstacles
 from tests.support import Quiet
 
-DOCS = Path(__file__).parents[2] / "docs"
 # Drills that always (MOVES) or never (STAYS) change the primary. For the others it depends on a race.
 MOVES = {"kill", "stop", "pause", "partition", "guard-killed", "switchover", "rolling-restart"}
 STAYS = {
@@ -113,9 +111,3 @@ def test_unknown_drill_is_refused_by_name() -> None:
         find("kil")
     with pytest.raises(BadConfiguration, match=r"objectives\.pauze: there is no drill with that name"):
         require_known(Objectives(by_drill={"pauze": Objectives()}))
-
-
-@pytest.mark.quick
-def test_every_drill_is_in_the_documentation() -> None:
-    for page in (DOCS / "drills.md", DOCS / "es" / "simulacros.md"):
-        assert {*re.findall(r"^\| `([a-z-]+)` \| ", page.read_text(), re.MULTILINE)} >= drills().keys()

@@ -46,6 +46,7 @@ def changes(
     Commits within a few seconds are one entry, and --json has each of them. Below an entry are the commands that take
     it back. The column Commit has its first commit, for --before of haop restore and haop copy. Times are in this
     machine's zone. A table has the name that it had just before the commit, or a number if that name was not recorded.
+    More: haop explain changes.
 
     \b
     Exit codes: 0 listed, 1 failed, 2 refused, 3 listed, but some WAL of the period could not be read.
