@@ -49,11 +49,12 @@ def test_file_is_read_as_editors_save_it(access, tmp_path, encoding, newline):
 
 @pytest.mark.parametrize("separator", [" ", "  ", "\t", "\u00a0"])
 @pytest.mark.parametrize("password", ["two  spaces # OFFSITE_KEY=x", 'it\'s "$x" \\'])
-def test_file_is_read_after_a_password_manager_has_made_one_line_of_it(access, tmp_path, separator, password):
+@pytest.mark.parametrize("end", ["", "\n"])
+def test_file_is_read_after_a_password_manager_has_made_one_line_of_it(access, tmp_path, separator, password, end):
     values = {
         "OFFSITE_STORE": "sftp://shop@example.com/shop",
         "OFFSITE_HOST_KEY": "ssh-ed25519 AAAAC3Nz",
-        "OFFSITE_KEY": "-----BEGIN OPENSSH PRIVATE KEY-----\nb3Blbn+/\nQyNT==\n-----END OPENSSH PRIVATE KEY-----",
+        "OFFSITE_KEY": "-----BEGIN OPENSSH PRIVATE KEY-----\nb3Blbn+/\nQyNT==\n-----END OPENSSH PRIVATE KEY-----" + end,
         "OFFSITE_PASSWORD": password,
     }
     (tmp_path / "recovery.env").write_text(recovery_file.render("shop", values).replace("\n", separator) + "\n")

@@ -15,7 +15,7 @@ from haop.system.clock import SYSTEM_CLOCK
 
 _MOST_BYTES = 2**20
 _ASSIGNMENT = re.compile(r"""OFFSITE_[A-Z_]+=(?:'[^']*'|"(?:\\.|[^"\\])*"|\S*)""")
-_FLAT_PRIVATE_KEY = re.compile(r"(-----BEGIN [A-Z ]+-----)([A-Za-z0-9+/=\s]+)(-----END [A-Z ]+-----)")
+_FLAT_PRIVATE_KEY = re.compile(r"(-----BEGIN [A-Z ]+-----)([A-Za-z0-9+/=\s]+)(-----END [A-Z ]+-----)(\s*)")
 _HEADER = """# The recovery file of {name}, written by haop. Keep it secret, and not only on the database's machine.
 # After the loss of that machine, put this file into the application's folder, or into an empty one, and run:
 #
@@ -146,7 +146,8 @@ def _with_line_breaks(text: str) -> str:
     if re.search(r"[\r\n]", text.strip()):
         return text
     lines = "\n".join(_ASSIGNMENT.findall(text))
-    return _FLAT_PRIVATE_KEY.sub(lambda key: "\n".join((key[1], *key[2].split(), key[3])), lines)
+    # OpenSSH refuses a key with a space after its last line.
+    return _FLAT_PRIVATE_KEY.sub(lambda key: "\n".join((key[1], *key[2].split(), key[3])) + "\n" * bool(key[4]), lines)
 
 
 def _parse(text: str) -> dict[str, str]:
