@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from haop.system.files import shipped
 
 NODE = ("common/lib.sh", "node/timelines.sh", "node/wal.sh")
-BACKUP = ("common/lib.sh", "backup/repository.sh", "backup/writer.sh", "backup/wal.sh", "backup/scan.sh")
+BACKUP = ("common/lib.sh", *(f"backup/{name}.sh" for name in ("common", "repository", "writer", "wal", "scan")))
 
 
 def call(files: Iterable[str], commands: str, **variables: object) -> str:

@@ -8,7 +8,7 @@ import pytest
 SCRIPT = Path(__file__).parents[2] / "templates" / "backup" / "offsite_line.sh"
 STUBS = """
 state=. repository=. line=original token=ours next=pending
-read_token() { found=$stored; }
+read_token() { found=$stored lacks_entries='' lacks_last_entry=''; }
 """
 
 

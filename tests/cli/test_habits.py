@@ -98,8 +98,10 @@ def test_help_begins_with_the_steps_of_the_readme_and_gives_commands_a_task(haop
         for title, *lines in map(str.splitlines, haop("--help").out.split("\n\n"))
     }
     titles = [*sections]
-    assert sections[titles[titles.index("Options:") + 1]] == ["init", "up", "status", "drill", "logs"]
-    assert sections[titles[titles.index("Options:") + 2]] == ["protect", "adopt", "follow", "move"]
+    steps, restores, tour = (sections[title] for title in titles[titles.index("Options:") + 1 :][:3])
+    assert steps == ["protect", "adopt", "follow", "move"]
+    assert {"backup", "restore", "undo"} <= {*restores}
+    assert tour == ["init", "up", "status", "drill", "logs"]
     assert sorted(sections["Other commands:"]) == ["demo", "version"]
 
 

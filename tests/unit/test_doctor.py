@@ -577,6 +577,7 @@ def test_every_finding_of_status_has_its_check() -> None:
         "addons/logical/findings.py",
         "core/engines/patroni/lag.py",
         "backup/store/findings.py",
+        "restore/drill/feature.py",
     )
     status += tuple(f"{feature}/feature.py" for feature in ("backup", "drills", "guard", "monitoring", "addons/pooler"))
     raised = finding_codes("core/engines/patroni/findings.py", "model/health.py", "model/external_files.py", *status)

@@ -12,6 +12,7 @@ import pytest
 from haop.application import exposed_secrets, exposure, gitignore, mount_limits, recovery_copies
 from haop.application.compose_project import ComposeProject
 from haop.application.exposure import VisibleFolder
+from haop.backup.space import Estimate
 from haop.cli.output import protect
 from haop.core.operations.init import Protection
 from haop.core.project import applied, load_folder, location, private_folder, project_folder
@@ -281,8 +282,9 @@ def test_builds_that_no_compose_file_names(root, tmp_path, monkeypatch, file, is
 def test_plan_names_a_backup_folder_in_the_build_context(backup, is_noted):
     move = exposure.Move(Path("/state"), VisibleFolder(Path("/srv/shop"), "the build context of web"))
     planned = MagicMock(secrets=move, roles=())
+    space = Estimate(database_bytes=1, month_bytes=2, year_bytes=3, has_store=False)
 
-    lines = protect.plan(planned, Protection(backup), is_last=False).text
+    lines = protect.plan(planned, Protection(backup), space, is_last=False).text
 
     assert any("with all your data, are in the build context of web" in each for each in lines) is is_noted
 

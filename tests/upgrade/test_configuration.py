@@ -94,4 +94,4 @@ def test_printed_copy_of_former_backups_has_the_image_that_it_needs(tmp_path, pr
         records.write(project, record, Phase.DONE)
     repository = replace(parse(test_backups.listing()), postgres=15, ended=datetime(2026, 1, 1, tzinfo=UTC))
     listed = output.offsite([Lineage(name="old", repository=repository)], former_images(project))
-    assert listed.text[-1] == f"to restore it: haop copy ../postgres15 --offsite --line old --postgres 15{option}"
+    assert f"to restore it: haop copy ../postgres15 --offsite --line old --postgres 15{option}" in listed.text

@@ -263,6 +263,7 @@ def take_uploads(folder, names, *, contents=(), examined_at=0):
     with (
         patch("haop.backup.files.manifest.snapshot_path", lambda location: location),
         patch.object(snapshot, "_store", return_value=(defaultdict(int, snapshot_id="1"), [])),
+        patch.object(snapshot, "remember_objects"),
     ):
         return snapshot.take(Mock(), replace(job, contents=contents))
 
@@ -297,7 +298,8 @@ def test_restore_puts_nothing_into_a_folder_that_has_become_pgdata(tmp_path):
     write(tmp_path / "pgdb/PG_VERSION", "17")
 
     with chdir(tmp_path), patch.object(restore, "WORK", tmp_path):
-        restore.run(Mock(run=download), Restore(manifest=manifest, placements=(placement,), user=0, group=0, **choices))
+        repositories = Mock(holding=lambda _: Mock(run=download))
+        restore.run(repositories, Restore(manifest=manifest, placements=(placement,), user=0, group=0, **choices))
 
     files = {str(each.relative_to(tmp_path)) for each in tmp_path.rglob("*") if each.is_file()}
     assert files == {"pgdb/PG_VERSION", "media/invoice.pdf"}
