@@ -302,8 +302,13 @@ def test_screen_has_one_next_step_for_each_state_of_the_original(shop: Database)
     for mistake, table, step, end in (
         ("DELETE FROM goods", "goods", "undo the commit", "haop -C shop backup changes --table public.goods"),
         ("DELETE FROM notes", "notes", "copy the rows that you need into public.notes", ".sql"),
-        ("ALTER TABLE goods DROP price", "goods", "add these columns again", ": public.goods.price"),
-        ("ALTER TABLE goods ADD cost int", "goods", "copy the values", "into public.goods."),
+        (
+            "ALTER TABLE goods DROP price",
+            "goods",
+            "bring back the columns",
+            "rows public.goods --column price --to-time",
+        ),
+        ("ALTER TABLE goods ADD cost int", "goods", "undo the commit", "backup changes --table public.goods"),
         ("DROP TABLE goods CASCADE; CREATE TABLE goods (id int PRIMARY KEY)", "goods", "to replace", ".sql"),
         ("DROP TABLE goods; CREATE TABLE goods AS SELECT 1 AS id", "goods", "copy the rows that you need", ".sql"),
     ):

@@ -257,6 +257,12 @@ def test_choice_goes_to_the_first_commit_of_a_burst(archive, choose):
             REVERSED_MIGRATION[:2], "", ["restore table public.books --before 0/1000"], id="one migration reversed"
         ),
         pytest.param([at(0, Kind.COLUMNS_CHANGED, "a", columns=Columns(added=True))], "", [], id="added column"),
+        pytest.param(
+            [at(0, Kind.COLUMNS_CHANGED, "a", oid=1, columns=Columns(added=True, dropped=("price", "Tax")))],
+            "a",
+            ["""restore rows public.a --column price --column '"Tax"' --before 0/1000"""],
+            id="dropped columns",
+        ),
         pytest.param([at(0, Kind.DROPPED_INDEX, "a")], "", ["copy ../before-1000 --before 0/1000"], id="index"),
         pytest.param([at(0, Kind.TRUNCATED, "a", undone=True)], "", [], id="undone"),
     ],

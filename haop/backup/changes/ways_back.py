@@ -16,6 +16,7 @@ _RETURN_WITH_A_TABLE = {Kind.DROPPED_CONSTRAINT, Kind.DROPPED_VIEW}
 class Means(Enum):
     UNDO = auto()
     DROPPED_TABLES = auto()
+    DROPPED_COLUMNS = auto()
     EARLIER_TABLES = auto()
     UNRECORDED_TABLES = auto()
     CLUSTER_FOR_RESET = auto()
@@ -31,6 +32,7 @@ class Way(NamedTuple):
     means: Means
     tables: Sequence[TableName] = ()  # of an undo: none for all
     schemas: Sequence[str] = ()  # dropped ones, which return whole: with their functions, types and views
+    columns: Sequence[str] = ()  # dropped ones of the one table
 
 
 def ways_back(burst: Burst, present: Mapping[TableName, int], asked: Sequence[TableName]) -> Iterator[Way]:
@@ -48,7 +50,7 @@ def ways_back(burst: Burst, present: Mapping[TableName, int], asked: Sequence[Ta
     if all(each.table == LARGE_OBJECTS for each in changes):
         yield Way(Means.COPY_FOR_LARGE_OBJECTS)
         return
-    damage = _Damage(burst, [each for each in changes if each.table != LARGE_OBJECTS])
+    damage = _Damage(burst, [each for each in changes if each.table != LARGE_OBJECTS], present)
     replaced = [each for each in damage.dropped if each.table and present.get(each.table, each.oid) != each.oid]
     if len(replaced) > 1 and 2 * len(replaced) >= len(present):
         yield Way(Means.CLUSTER_FOR_RESET)
@@ -56,6 +58,7 @@ def ways_back(burst: Burst, present: Mapping[TableName, int], asked: Sequence[Ta
         yield Way(Means.CLUSTER_FOR_MIGRATION)
     else:
         yield from damage.restores(asked)
+        yield from damage.columns
         # If the migration's tables or columns do not simply return, its record must not either.
         yield from damage.undo(with_migrations=not (replaced or damage.altered or damage.lost_parts))
         if damage.lost_parts:
@@ -70,7 +73,7 @@ def copy_before(commit: Commit) -> str:
 class _Damage:
     """Sorts the changes of a burst by what takes them back."""
 
-    def __init__(self, burst: Burst, changes: Sequence[Change]) -> None:
+    def __init__(self, burst: Burst, changes: Sequence[Change], present: Mapping[TableName, int]) -> None:
         self._burst = burst
         self.dropped = [each for each in changes if each.kind is Kind.DROPPED]
         gone = {each.oid for each in self.dropped if each.oid}
@@ -82,11 +85,18 @@ class _Damage:
         self.has_reversed_migration = any(map(_is_migration_record, written))
         reshaped = {each.oid for each in self.altered}
         self._undoable = [each for each in written if each.oid and each.oid not in reshaped]
+        self.columns: list[Way] = []
         self._to_compare = [
             *(each for each in rest if each.kind is Kind.DROPPED_CHUNKS),
-            *(each for each in self.altered if not each.columns or each.columns.dropped or each.columns.altered),
             *(each for each in written if each not in self._undoable),
         ]
+        for each in self.altered:
+            dropped = each.columns.dropped if each.columns else ()
+            if dropped and all(dropped) and each.table and (each.table, each.oid) in present.items():
+                self.columns.append(Way(Means.DROPPED_COLUMNS, [each.table], columns=[*filter(None, dropped)]))
+                dropped = ()
+            if dropped or not each.columns or each.columns.altered:
+                self._to_compare.append(each)
 
     def restores(self, asked: Sequence[TableName]) -> Iterator[Way]:
         """Yield the restore of the tables that an undo cannot mend, and a copy if one of them has no name."""

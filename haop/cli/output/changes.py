@@ -41,6 +41,7 @@ _WHOLE_CLUSTER = "to take the whole cluster back, which removes all later writes
 _PURPOSES = {
     Means.UNDO: "to undo the changes of rows, and keep all later work",
     Means.DROPPED_TABLES: "to bring back what was dropped",
+    Means.DROPPED_COLUMNS: "to bring back the dropped columns with their values",
     Means.EARLIER_TABLES: "to get the earlier data, in a new schema",
     Means.UNRECORDED_TABLES: "if that was the table that you asked for, to get it as it was before",
     Means.CLUSTER_FOR_RESET: f"most tables were created again; {_WHOLE_CLUSTER}",
@@ -88,6 +89,12 @@ def table_options(tables: Iterable[TableName], database: str, default_database: 
     if database != default_database:
         options.append(f"--database {_shell_word(database)}")
     return " ".join(options)
+
+
+def rows_of_columns(table: TableName, columns: Iterable[str]) -> str:
+    """Return the arguments that restore these columns in all rows of a table, for a shell."""
+    options = (f"--column {_shell_word(quoted(each))}" for each in dict.fromkeys(columns))
+    return " ".join(["restore rows", shlex.quote(format_table_name(table)), *options])
 
 
 def warn_of_unread(period: Unread) -> None:
@@ -203,6 +210,11 @@ class _Screen:
                 names += [f"--schema {shlex.quote(quoted(each))}" for each in way.schemas]
                 options = table_options((), database, self._default_database)
                 return " ".join(filter(None, ["restore table", *names, options, f"--before {first}"]))
+            case Means.DROPPED_COLUMNS:
+                options = table_options((), database, self._default_database)
+                return " ".join(
+                    filter(None, [rows_of_columns(way.tables[0], way.columns), options, f"--before {first}"])
+                )
             case Means.CLUSTER_FOR_RESET | Means.CLUSTER_FOR_MIGRATION:
                 return f"restore cluster --before {first}"
             case Means.CLUSTER_FOR_DATABASE:

@@ -4,10 +4,10 @@ import shlex
 from collections.abc import Iterator, Sequence
 from itertools import dropwhile
 
-from haop.backup.identifiers import parse_table_name, quoted
+from haop.backup.identifiers import parse_table_name
 from haop.backup.recovery import Recovery
 from haop.cli.output import Part, styled
-from haop.cli.output.changes import table_options
+from haop.cli.output.changes import rows_of_columns, table_options
 from haop.core.project import Project
 from haop.model.config.spec import ClusterSpec
 from haop.restore.sql_file import folder_option, psql_command
@@ -18,6 +18,7 @@ from haop.restore.tables.restore import RestoredTables
 from haop.restore.tables.selection import TableSelection
 
 _NEXT = "Next, "
+_NO_KEY = "Without a primary key or a unique index on NOT NULL columns, so an undo is not possible"
 _NAMES_SHOWN = 20
 _TABLES_LISTED = 3
 _KINDS_SHOWN = ("dependent views", "foreign keys", "grants", "policies", "triggers")
@@ -73,9 +74,11 @@ def returning(restored: RestoredTables) -> str:
     return names
 
 
-def next_step(project: Project, selection: TableSelection, restored: RestoredTables) -> tuple[list[Part], str | None]:
+def next_step(
+    project: Project, selection: TableSelection, restored: RestoredTables, recovery: Recovery
+) -> tuple[list[Part], str | None]:
     """Return the last lines of a restore that moves nothing back, and the one next step with which they end."""
-    lines = [*not_moving(restored), *_next(project, selection, restored)]
+    lines = [*not_moving(restored), *_next(project, selection, restored, recovery)]
     step = [*dropwhile(lambda line: not line.startswith(_NEXT), lines)]
     text = " ".join(each.strip() for each in step).removeprefix(_NEXT)
     return ["", *(styled(each, "bold") if each in step[:2] else each for each in lines)], text or None
@@ -99,13 +102,13 @@ def not_moving(restored: RestoredTables) -> Iterator[str]:
             yield f"Created again since the target: {_former_names(new)}. To replace them, drop them and restore again."
 
 
-def _next(project: Project, selection: TableSelection, restored: RestoredTables) -> list[str]:
+def _next(project: Project, selection: TableSelection, restored: RestoredTables, recovery: Recovery) -> list[str]:
     if not (plan := restored.move_back):
         if renames := [statement for each in restored.moves.staying for statement in _renaming_back(each)]:
             return ["Next, if the new name was the mistake, run in haop psql:", f"  {' '.join(renames)}"]
         names = [each.former_name for each in restored.moves.staying if each.kind == "TABLE"]
         return [f"Next, copy the rows that you need into {_abbreviate(names)}."] if names else []
-    subjects, is_one = _former_names(plan.moves.subjects, limit=3), len(plan.moves.subjects) == 1
+    subjects = _former_names(plan.moves.subjects, limit=3)
     command = f"  {psql_command(project, selection.database, plan, restored.file)}"
     if plan.moves.are_gone:
         return [f"Next, bring back {returning(restored)}:", command]
@@ -121,10 +124,8 @@ def _next(project: Project, selection: TableSelection, restored: RestoredTables)
             *keeping_rows,
         ]
     if originals and not restored.is_latest and all(each.is_same for each in originals):
-        return _beside_originals(originals, subjects, is_one=is_one, listing=_listing_command(project, selection)) or [
-            f"Without a primary key, so an undo is not possible: {_keyless(originals)}.",
-            *keeping_rows,
-        ]
+        by_hand = [f"{_NO_KEY}: {_keyless(originals)}.", *keeping_rows]
+        return by_hand if _keyless(originals) else _beside_originals(project, selection, restored, recovery)
     step = f"Next, to replace {subjects}, run DROP TABLE ... CASCADE, which loses all later rows, and then:"
     return [*_why_replace(originals), step, command]
 
@@ -140,22 +141,26 @@ def _renaming_back(table: Item) -> Iterator[str]:
         yield f"ALTER TABLE {identifier(schema)}.{identifier(table.name)} SET SCHEMA {identifier(table.home)};"
 
 
-def _beside_originals(originals: Sequence[Original], subjects: str, *, is_one: bool, listing: str) -> list[str]:
-    """Return the next step for tables that still exist; nothing if only a primary key is missing for an undo."""
-    if lost := [f"{each.copy.former_name}.{quoted(name)}" for each in originals for name in each.lost_columns]:
-        advice = "Next, add these columns again or correct their types, and copy their values by the primary key"
-        return [f"{advice}: {_abbreviate(lost)}"]
-    if wider := [each.copy for each in originals if each.has_more_columns]:
+def _beside_originals(
+    project: Project, selection: TableSelection, restored: RestoredTables, recovery: Recovery
+) -> list[str]:
+    """Return the next step for tables that still exist."""
+    if lacking := [each for each in restored.originals if each.lost_columns]:
+        time = (recovery.choice.commit or recovery.choice.backup.ended).astimezone().isoformat()
+        haop = shlex.join(["haop", *folder_option(project)])
+        options = f"--to-time {time} {table_options((), selection.database, project.spec.database)}".rstrip()
         return [
-            f"With new columns, so an undo is not possible: {_former_names(wider)}.",
-            f"Next, copy the values that you need into {subjects}.",
+            "Next, bring back the columns that are gone; if one only has another type, correct that first:",
+            *(
+                f"  {haop} {rows_of_columns((each.copy.home, each.copy.name), each.lost_columns)} {options}"
+                for each in lacking
+            ),
         ]
-    if _keyless(originals):
-        return []
+    subjects, is_one = _former_names(restored.moves.subjects, limit=3), len(restored.moves.subjects) == 1
     return [
         f"{subjects} still {'exists' if is_one else 'exist'}, so the copy is only for comparison.",
         "Next, undo the commit that changed the rows, which keeps all later work. The list has the command:",
-        f"  {listing}",
+        f"  {_listing_command(project, selection)}",
     ]
 
 
@@ -167,7 +172,7 @@ def _why_replace(originals: Sequence[Original]) -> Iterator[str]:
     if new := [each.copy for each in originals if not each.is_same]:
         yield f"Created again since the target, so an undo is not possible: {_former_names(new)}."
     elif keyless := _keyless(originals):
-        yield f"Without a primary key, so an undo is not possible: {keyless}."
+        yield f"{_NO_KEY}: {keyless}."
     yield "If the ids of a replaced table were used again, restore the referring tables with it."
 
 

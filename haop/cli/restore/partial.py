@@ -108,7 +108,7 @@ def table(ctx: typer.Context, request: TableRequest, *, yes: bool, as_json: bool
                 checks.note(line)
             result = screen.result(checks.outcome([*results.moved(restored), source]))
         else:
-            last, step = results.next_step(cluster.project, selection, restored)
+            last, step = results.next_step(cluster.project, selection, restored, recovery)
             outcome = checks.outcome([*results.copies(restored), source], step)
             result = screen.before_file(outcome, [*details, f"restored {source}", *notes, *last])
     show(result, as_json)

@@ -13,9 +13,8 @@ class Original(NamedTuple):
 
     copy: Item
     is_same: bool  # False: it was created since the target
-    has_key: bool  # a primary key
+    has_key: bool  # a primary key, or a unique index on NOT NULL columns
     lost_columns: Sequence[str]  # the copy has them; here they are gone, or have another type
-    has_more_columns: bool
     has_rows: bool  # or has had some since its last VACUUM
 
 

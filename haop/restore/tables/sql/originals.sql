@@ -1,6 +1,9 @@
 -- Compares a restored table with the live table of its former name; no row if there is none. PostgreSQL 14 and later.
 SELECT live.oid = %(oid)s::oid AS is_same,
-    EXISTS (SELECT FROM pg_constraint WHERE conrelid = live.oid AND contype = 'p') AS has_key,
+    EXISTS (
+        SELECT FROM pg_index WHERE indrelid = live.oid AND indisunique AND indisvalid AND indpred IS NULL
+            AND (indkey::int2[])[0:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = live.oid AND attnotnull)
+    ) AS has_key,
     ARRAY(
         SELECT attname::text FROM pg_attribute AS earlier
         WHERE attrelid = copy.oid AND attnum > 0 AND NOT attisdropped AND NOT EXISTS (
@@ -8,8 +11,6 @@ SELECT live.oid = %(oid)s::oid AS is_same,
             WHERE (attrelid, attname, atttypid, atttypmod) = (live.oid, earlier.attname, earlier.atttypid, earlier.atttypmod))
         ORDER BY attnum
     ) AS lost_columns,
-    (SELECT count(*) FILTER (WHERE attrelid = live.oid) > count(*) FILTER (WHERE attrelid = copy.oid)
-        FROM pg_attribute WHERE attrelid IN (live.oid, copy.oid) AND attnum > 0 AND NOT attisdropped) AS has_more_columns,
     pg_relation_size(live.oid) > 0
         OR EXISTS (SELECT FROM pg_partition_tree(live.oid) WHERE pg_relation_size(relid) > 0) AS has_rows
 FROM pg_class AS live JOIN pg_namespace AS home ON home.oid = live.relnamespace,
