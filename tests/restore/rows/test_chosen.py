@@ -6,12 +6,17 @@ import shlex
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 
 import pytest
 
+from haop.restore.request import Consent, RowsRequest
+from haop.restore.rows.chosen import search
+from haop.restore.rows.chosen.restore import planning
 from tests.backup.support import take_backup
 from tests.backup.test_documented_commands import Operator
 from tests.conftest import NEWEST
+from tests.support import Quiet
 
 newest = pytest.mark.parametrize(
     "shared", [NEWEST], ids="pg{}".format, indirect=True
@@ -100,6 +105,9 @@ def test_a_feed_returns_with_the_entries_that_a_loop_has_deleted(shop):
 
     shop.write("UPDATE entries SET body = 'between the mistakes' WHERE id = 6")
     expected = shop.rows(*OF_FEEDS)
+    shop.write("DELETE FROM users WHERE id = 1")  # the backup shows the first delete of the feed, which is past
+    restore(shop, "users", "name = 'ana'")
+    assert shop.rows(*OF_FEEDS) == expected
     shop.write("DELETE FROM feeds WHERE id = 1")
     restore(shop, "feeds", "title = 'news'")
     assert shop.rows(*OF_FEEDS) == expected
@@ -118,6 +126,65 @@ def test_a_revoked_token_returns_only_with_its_own_consent(shop):
     assert shop.rows(*OF_FEEDS) == expected
     follow(shop, "restore", "rows", "users", "--where", "name = 'ana'", "--to-time", target, code=3)
     assert shop.rows(*OF_FEEDS) == with_token
+
+
+@newest
+def test_a_token_that_was_revoked_long_before_is_listed_and_returns_without_older_values(shop, monkeypatch):
+    shop.write(f"{FEEDS}; ALTER TABLE users ADD email text")
+    take_backup(shop.cluster)
+    shop.write("DELETE FROM tokens WHERE id = 1")
+    time.sleep(PAUSE)
+    shop.write("UPDATE users SET email = 'new' WHERE id = 1; INSERT INTO tokens (owner) VALUES (1)")
+    shop.write("DELETE FROM users WHERE id = 1")
+
+    plan = restore(shop, "users", "name = 'ana'", "--with-other-deletes", "--dry-run")
+    assert "without the changes between that state and their delete: 1 of public.users (id = 1)" in plan
+    assert "younger than that state, and they stay away: 1 of public.tokens" in plan
+
+    monkeypatch.setattr(search, "LOOK_BACK", timedelta(seconds=1))
+    with planning(shop.cluster, RowsRequest(table="users", condition="name = 'ana'"), Quiet()) as planner:
+        (listed,) = (each for each in planner.plan(Consent()).remarks if "1 of public.tokens" in each.message)
+    restore(shop, "users", "name = 'ana'", code=3)
+    shop.haop(*shlex.split(listed.hint.partition(": haop ")[2]), "--yes")
+    assert shop.rows("users", "tokens") == [["(1,ana,new)", "(2,ben,)"], ["(1,1)", "(2,1)", "(3,2)", "(4,1)"]]
+
+
+@newest
+def test_overwritten_later_work_is_no_success(shop):
+    shop.write(RENTALS)
+    take_backup(shop.cluster)
+    mistake = shop.commit("UPDATE address SET street = 'wrong' WHERE id < 5")
+    time.sleep(PAUSE)
+    shop.write("UPDATE address SET phone = 'later' WHERE id IN (4, 5)")
+    plan = shop.haop("restore", "rows", "address", "--where", "id < 6", "--dry-run")
+    assert "unknown: matching rows whose last change was earlier" in plan
+    screen = restore(shop, "address", "id < 6", "--before", mistake, code=3)
+    assert "may be later work, in these rows: 2 of public.address (id = 4; id = 5)" in screen
+
+
+@newest
+def test_a_row_that_has_moved_to_another_partition_is_not_doubled(shop):
+    shop.write(RENTALS)
+    target = now(shop)
+    shop.write("UPDATE payment SET day = 1 WHERE id = 2")
+    assert "have got another key" in restore(shop, "payment", "id = 2", "--to-time", target, code=3)
+    assert shop.sql("SELECT day FROM public.payment WHERE id = 2") == [(1,)]
+
+
+@newest
+def test_a_counter_that_the_delete_has_lowered_is_offered_and_a_lost_large_object_named(shop):
+    shop.write("""
+        CREATE TABLE forums (id int PRIMARY KEY, posts int);
+        CREATE TABLE posts (id int PRIMARY KEY, forum int REFERENCES forums, picture oid);
+        INSERT INTO forums VALUES (1, 2); INSERT INTO posts VALUES (1, 1, NULL), (2, 1, lo_from_bytea(70002, 'x'))""")
+    expected = shop.rows("forums", "posts")
+    shop.write("DELETE FROM posts WHERE id = 1; UPDATE forums SET posts = posts - 1")
+    follow(shop, "restore", "rows", "posts", "--where", "id = 1", code=3)
+    assert shop.rows("forums", "posts") == expected
+
+    target = now(shop)
+    shop.write("DELETE FROM posts WHERE id = 2; SELECT lo_unlink(70002)")
+    assert "large objects that are gone: 70002" in restore(shop, "posts", "id = 2", "--to-time", target, code=3)
 
 
 @newest
@@ -265,12 +332,19 @@ def test_a_dropped_column_returns_and_keeps_the_values_written_since(shop):
     shop.write("ALTER TABLE orders DROP note; ALTER TABLE orders ADD note varchar(20) NOT NULL DEFAULT ''")
     shop.write("UPDATE orders SET note = 'typed since' WHERE id = 2")
     restore(shop, "orders", None, "--column", "note")
-    shop.write("ALTER TABLE orders DROP price; INSERT INTO orders VALUES (4, 'four')")
-    restore(shop, "orders", None, "--column", "price")
+    drop = shop.commit("ALTER TABLE orders DROP price")
+    shop.write("INSERT INTO orders VALUES (4, 'four')")
+    listed = shop.haop("backup", "changes", "--table", "orders")
+    assert f"haop restore rows public.orders --column price --before {drop}" in listed
+    restore(shop, "orders", None, "--column", "price", "--before", drop)
     shop.write("INSERT INTO orders VALUES (5, 'five')")
     assert shop.rows("orders") == [
         ["(1,one,1.50)", '(2,"typed since",2.50)', "(3,three,)", "(4,four,)", "(5,five,1.00)"]
     ]
+
+    target = now(shop)
+    shop.write("ALTER TABLE orders DROP note; ALTER TABLE orders ADD note text DEFAULT random()")
+    restore(shop, "orders", None, "--column", "note", "--to-time", target, code=3)  # nobody has typed those values
 
 
 @newest

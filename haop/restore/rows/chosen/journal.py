@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from functools import lru_cache
+from itertools import takewhile
 from typing import NamedTuple
 
 from haop.backup import choice
@@ -95,6 +96,11 @@ class Fate:
     @property
     def deletion(self) -> Write | None:
         return self.writes[-1] if self.writes and self.writes[-1].kind is Kind.DELETED else None
+
+    @property
+    def has_moved(self) -> bool:
+        """Whether an update has put the row into another partition, which has changed its key."""
+        return bool(self.writes) and self.writes[-1].kind is Kind.MOVED
 
     @property
     def may_be_gone(self) -> bool:
@@ -201,6 +207,11 @@ class Journal:
     def past_of(self, write: Write) -> Iterator[Write]:
         """Yield the earlier writes of the row that a write has changed, the last one first."""
         return self.past(write.old, write.lsn, write.number)
+
+    def origin(self, write: Write, position: int) -> Version | None:
+        """Return the version that a write's row had at an earlier position; None if it was inserted later."""
+        *_, first = write, *takewhile(lambda each: each.lsn > position, self.past_of(write))
+        return None if first.kind is Kind.INSERTED else first.old
 
     def writes(self, kinds: Collection[Kind], files: Collection[int], first: int, last: int) -> Iterator[Write]:
         """Yield such writes of the commits from `first` to `last`, the last record first."""

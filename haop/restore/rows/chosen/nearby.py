@@ -1,13 +1,13 @@
-"""Finds the deletes around a mistake that no foreign key connects with its rows."""
+"""Finds the deletes around a mistake, and the updates within it, that no foreign key connects with its rows."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from itertools import takewhile
 
 from haop.restore.rows.chosen import runs
-from haop.restore.rows.chosen.journal import END, Kind, Total, Write
+from haop.restore.rows.chosen.journal import END, Kind, Total, Version, Write
 from haop.restore.rows.chosen.state import State
 
 _REACH = timedelta(minutes=1)
@@ -21,6 +21,7 @@ class Nearby:
     commits: Collection[int]
     first: int  # of those, or of the changes of the matching rows that run up to them
     deleted: Counter[str]  # their rows by table, without those of the mistake itself
+    updated: Counter[str]  # by the commits that have deleted the rows, as a trigger does with a counter
     inserted: Counter[str]
     routine: Collection[str]  # the tables that are left out, because their deletes go on
 
@@ -32,7 +33,7 @@ def find(state: State, own: Collection[Write]) -> Nearby:
     """
     deletes = [each for each in own if each.kind is Kind.DELETED]
     if not own:
-        return Nearby((), END, Counter(), Counter(), ())
+        return Nearby((), END, Counter(), Counter(), Counter(), ())
     tables, lsns = state.tables, {each.lsn for each in own}
     first, last = min(own).time, max(own).time
     totals = [each for each in state.journal.totals(first - _REACH, last + _REACH) if each.file in tables]
@@ -54,13 +55,26 @@ def find(state: State, own: Collection[Write]) -> Nearby:
         } - lsns
         near = (each for each in loose if first - runs.PAUSE <= each.time <= last + runs.PAUSE)
         routine = {each.file for each in near if each.lsn not in commits}
+    updates = [*_other_updates(state, {each.lsn for each in deletes})]
+    commits |= {each.lsn for each in updates}
     counts = {kind: Counter[str]() for kind in Kind}
     for each in (each for each in totals if each.lsn in commits):
         counts[each.kind][tables[each.file].root_name] += each.rows
     known = Counter(tables[each.old.file].root_name for each in deletes if each.lsn in commits)
     start = _first_commit(state, deletes or own, commits) if commits else END
     names = {tables[each].root_name for each in routine}
-    return Nearby(commits, start, counts[Kind.DELETED] - known, counts[Kind.INSERTED], names)
+    updated = Counter(tables[each.old.file].root_name for each in updates)
+    return Nearby(commits, start, counts[Kind.DELETED] - known, updated, counts[Kind.INSERTED], names)
+
+
+def _other_updates(state: State, commits: Collection[int]) -> Iterable[Write]:
+    """Return the first update by these commits of each row that neither matches nor is in a dependent table."""
+    files, matches = state.files(lambda table: not table.is_dependent), {*state.matches}
+    found: dict[Version, Write] = {}
+    for write in state.journal.writes([Kind.UPDATED], files, min(commits, default=END), max(commits, default=0)):
+        if write.lsn in commits and (row := state.journal.origin(write, state.position)) and row not in matches:
+            found[row] = write
+    return found.values()
 
 
 def _first_commit(state: State, own: Collection[Write], commits: Collection[int]) -> int:
@@ -85,7 +99,5 @@ def addresses(state: State, nearby: Nearby, position: int) -> Iterator[str]:
     for write in journal.writes(
         [Kind.DELETED, Kind.UPDATED], state.tables, max(min(commits), position + 1), max(commits)
     ):
-        if write.lsn in commits:
-            *_, first = write, *takewhile(lambda each: each.lsn > position, journal.past_of(write))
-            if first.kind is not Kind.INSERTED:
-                yield state.address(first.old)
+        if write.lsn in commits and (row := journal.origin(write, position)):
+            yield state.address(row)

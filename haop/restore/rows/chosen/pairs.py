@@ -8,7 +8,7 @@ from haop.clients.postgres.connection import BoundedConnection
 from haop.errors import Refused
 from haop.restore.rows import migration
 from haop.restore.rows.chosen import primary
-from haop.restore.rows.chosen.journal import Version
+from haop.restore.rows.chosen.journal import END, Version
 from haop.restore.rows.chosen.state import EarlierTable, State
 from haop.restore.rows.tables import Column, Table, describe
 from haop.restore.tables.move_back_file import identifier
@@ -40,6 +40,7 @@ class Pair:
     old: Sequence[bytes]
     live: Sequence[bytes] | None  # in the earlier columns
     is_back: bool = False  # it was deleted, and the live row is the one that haop has brought back
+    commits: int = 0  # of the application, whose changes separate the two
 
     def differences(self, places: Sequence[int] | None = None) -> list[int]:
         """Return the places in which the live row has another value."""
@@ -62,7 +63,9 @@ def dropped_columns(state: State) -> list[str]:
         Refused: the table did not have a column in that state.
     """
     question, dropped = state.question, []
-    table, then = next((a, b) for a in question.members for b in state.tables.values() if a.oid == b.oid)
+    if not (both := next(((a, b) for a in question.members for b in state.tables.values() if a.oid == b.oid), None)):
+        return []  # no partition of that time is left, which `read` reports
+    table, then = both
     pairs = [*zip(then.columns, migration.match(table, then.columns), strict=True)]
     for name in question.columns:
         found = [now for earlier, now in pairs if name in {earlier.name, now and now.name}]
@@ -160,8 +163,9 @@ def _pairs(link: BoundedConnection, state: State, shape: Shape, table: Table, ro
     pairs, keys = [Pair(shape, old, None) for old in olds], [[old[at] for at in shape.key] for old in olds]
     repairs = journal.repairs(state.schemas_file, [shape.then.file])
     for index, version, values in primary.rows(link, table, [*columns.values()], keys):
-        found, deletion = dict(zip(columns, values, strict=True)), state.fate(rows[index]).deletion
+        found, fate = dict(zip(columns, values, strict=True)), state.fate(rows[index])
         live = [found.get(place, primary.NULL) for place in range(len(shape.matches))]
-        is_back = bool(deletion and repairs and journal.is_brought_back(version, deletion, repairs))
-        pairs[index] = Pair(shape, olds[index], live, is_back)
+        is_back = bool(fate.deletion and repairs and journal.is_brought_back(version, fate.deletion, repairs))
+        writes = [*fate.writes[-1:], *journal.past(version, END)] if is_back else fate.writes
+        pairs[index] = Pair(shape, olds[index], live, is_back, len({each.lsn for each in writes} - repairs))
     return pairs

@@ -4,7 +4,6 @@ import shlex
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
 
 from haop.backup.repository import local_time
 from haop.errors import Refused
@@ -82,17 +81,16 @@ def offers(context: Context, selection: Selection, mistake: Mistake | None, near
         message = f"dependent rows or references that went at another time, or at an unknown one, stay away: {rows}"
         yield offer(Verdict.MISSING, message, "other_deletes")
     if mistake and (earlier := [each for each in mistake.deleted if each.lsn <= context.state.position]):
-        rows = _counts(Counter(mistake.deleted[each] for each in earlier))
-        period = " to ".join(dict.fromkeys(local_time(end(earlier).time) for end in (min, max)))
-        message = f"matching or dependent rows that were deleted at another time ({period}) stay away: {rows}"
+        message = "matching or dependent rows " + _at_another_time({each: mistake.deleted[each] for each in earlier})
         yield offer(Verdict.UNKNOWN, message, "other_deletes", min(earlier).lsn)
     if nearby.commits:
         commits = "..".join(dict.fromkeys(str(context.state.journal.commit(end(nearby.commits))) for end in (min, max)))
-        message = (
-            f"in the same seconds ({commits}), rows were deleted that no foreign key connects with these, and they stay"
-            f" away: {_counts(nearby.deleted)}"
-        )
-        yield offer(Verdict.UNKNOWN, message, "nearby_deletes", nearby.first)
+        parts = {
+            "rows were deleted that no foreign key connects with these, and they stay away": nearby.deleted,
+            "the deletes have updated other rows, such as counters, and those keep their values": nearby.updated,
+        }
+        message = "; ".join(f"{text}: {_counts(counts)}" for text, counts in parts.items() if counts)
+        yield offer(Verdict.UNKNOWN, f"in the same seconds ({commits}), {message}", "nearby_deletes", nearby.first)
 
 
 def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Collection[str]) -> Iterator[Remark]:
@@ -108,6 +106,8 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
         beside = "for the rows as they were: " + work.table_restore({each.shape.then.root_name for each in rows})
         history = "to see their commits: " + context.history
         is_of_dropped = bool(rows[0].shape.unwritten)  # since the drop, the application has gone on deleting
+        # A migration that fills the new column looks like the application's writes.
+        may_be_filled = not selection.entries or any(state.fate(each).is_lost for each in state.matches)
         verdict, message, hint = {
             Doubt.DELETED: (
                 Verdict.NOTE if is_of_dropped else Verdict.MISSING,
@@ -129,11 +129,16 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
                 "rows that both the nearby commits and others have changed stay as they are, counters too",
                 beside,
             ),
-            Doubt.KEPT: (Verdict.NOTE, "values that were written since the column was added again stay", beside),
-            Doubt.SEVERAL_CHANGES: (
-                Verdict.NOTE,
-                "rows lose the changes of several commits",
-                "to keep the later ones, give --column, or undo only one commit; " + history,
+            Doubt.KEPT: (
+                Verdict.UNKNOWN if may_be_filled else Verdict.NOTE,
+                "values that the column has got since it was added again stay",
+                beside,
+            ),
+            Doubt.LATER_WORK: (
+                Verdict.NOTE if state.question.columns else Verdict.UNKNOWN,
+                "the restore takes back several commits, of which some may be later work, in these rows",
+                "to keep that work, give --column, or undo only one commit; values that this restore overwrites stay in"
+                " its schema; " + history,
             ),
         }[doubt]
         yield Remark(verdict, f"{message}: {samples.keys(rows)}", hint)
@@ -161,21 +166,48 @@ def of_nearby(context: Context, nearby: Nearby) -> Iterator[Remark]:
 
 
 def of_search(context: Context, mistake: Mistake, own: Collection[Write]) -> Iterator[Remark]:
-    """Yield the earlier changes of matching rows, which the operator may have meant."""
+    """Yield the earlier changes of matching rows and of their dependents, which the operator may have meant."""
     state, hint = context.state, "to go further back, give --before a commit of: " + context.history
+    if older := {write: name for write, name in mistake.older.items() if write.lsn <= state.position}:
+        command = context.command(["--before", str(state.journal.commit(min(older).lsn))], other_deletes=True)
+        message = "dependent rows " + _at_another_time(older)
+        yield Remark(Verdict.NOTE, message, "to bring them back afterwards: " + command)
     if earlier := [each for each in mistake.changed if each.lsn <= state.position]:
         last = local_time(max(earlier).time)
         message = f"matching rows whose last change was earlier, up to {last}, stay as they are: {len(earlier):,}"
-        yield Remark(Verdict.NOTE, message, hint)
+        # After an UPDATE of many rows, the last change to some of them is ordinary work.
+        yield Remark(Verdict.UNKNOWN if mistake.last.kind is Kind.UPDATED else Verdict.NOTE, message, hint)
     repairs = state.journal.repairs(state.schemas_file, state.files(lambda table: table.is_chosen))
     pasts = (state.journal.past(row, state.position) for row in state.matches)
     writes = [each for past in pasts if (each := next(past, None)) and each.kind is Kind.UPDATED]
-    if own and (
-        recent := [each for each in writes if each.lsn not in repairs and min(own).time - each.time < LOOK_BACK]
-    ):
+    reach = runs.PAUSE if mistake.last.kind is Kind.DELETED else LOOK_BACK  # a lock of the account, or the real mistake
+    if own and (recent := [each for each in writes if each.lsn not in repairs and min(own).time - each.time < reach]):
         last_write = max(recent)
         commit, time = state.journal.commit(last_write.lsn), local_time(last_write.time)
         yield Remark(Verdict.NOTE, f"commit {commit} of {time} has also changed the rows, and that change stays", hint)
+
+
+def of_meantime(context: Context, selection: Selection, commits: Collection[int]) -> Iterator[Remark]:
+    """Yield the work between a moment that haop has found and the `commits` of the mistake: that state lacks it."""
+    state, entries = context.state, selection.entries
+    if state.question.columns or not commits:
+        return
+    # With the nearby deletes, the state precedes the lock of an account on purpose.
+    returning = entries.keys() - (state.matches if context.consent.nearby_deletes else ())
+    if stale := [
+        entries[row].pair
+        for row in sorted(returning)
+        if not entries[row].after and any(each.lsn not in commits for each in state.fate(row).writes[:-1])
+    ]:
+        message = f"rows return without the changes between that state and their delete: {samples.keys(stale)}"
+        hint = "for the commits of such a row: haop backup changes --table TABLE --where CONDITION"
+        yield Remark(Verdict.UNKNOWN, message, hint)
+    files = state.files(lambda table: table.is_dependent or table.is_chosen)
+    if young := [*_deletes_of_younger_rows(state, files, commits)]:
+        rows = _counts(Counter(state.tables[each.old.file].root_name for each in young))
+        command = context.command(["--before", str(state.journal.commit(min(young).lsn))])
+        message = f"the deletes have also removed rows that are younger than that state, and they stay away: {rows}"
+        yield Remark(Verdict.UNKNOWN, message, "to bring them back afterwards: " + command)
 
 
 def of_target(context: Context, own: Collection[Write]) -> Iterator[Remark]:
@@ -190,10 +222,7 @@ def of_target(context: Context, own: Collection[Write]) -> Iterator[Remark]:
     for each in (each for each in run if each.lsn <= state.position and each.file in files):
         counts[state.tables[each.file].root_name] += each.rows
     lsns = {each.lsn for each in run if each.lsn <= max(deletes).lsn}
-    for write in journal.writes([Kind.DELETED], files, state.position + 1, max(deletes).lsn):
-        since = takewhile(lambda each: each.lsn > state.position, journal.past_of(write))
-        if write.lsn in lsns and any(each.kind is Kind.INSERTED and each.lsn < write.lsn for each in since):
-            counts[state.tables[write.old.file].root_name] += 1
+    counts.update(state.tables[each.old.file].root_name for each in _deletes_of_younger_rows(state, files, lsns))
     if counts:
         message = (
             "the deletes that ran up to these rows have also removed rows that were already gone at the target, or not"
@@ -211,6 +240,20 @@ def refuse_unchanged(context: Context, mistake: Mistake, remarks: Sequence[Remar
             f"the last change to {question.rows}, at {time}, has left {what} the same",
             hint="give --before an earlier commit of: " + context.history,
         )
+
+
+def _deletes_of_younger_rows(state: State, files: Collection[int], commits: Collection[int]) -> Iterator[Write]:
+    for write in state.journal.writes([Kind.DELETED], files, state.position + 1, max(commits, default=0)):
+        if (
+            write.lsn in commits
+            and state.position < state.journal.birth(write.old, write.lsn, write.number) < write.lsn
+        ):
+            yield write
+
+
+def _at_another_time(deletes: Mapping[Write, str]) -> str:
+    period = " to ".join(dict.fromkeys(local_time(end(deletes).time) for end in (min, max)))
+    return f"that were deleted at another time ({period}) stay away: {_counts(Counter(deletes.values()))}"
 
 
 def _counts(counts: Mapping[str, int]) -> str:

@@ -95,11 +95,16 @@ class Planner:
         dropped = pairs.dropped_columns(state)
         with session(self._cluster, self._endpoint, self.question.database) as link:
             live = pairs.read(link, state, dropped)
-        selection = select(state, live, consent, {*found.commits, *(each.lsn for each in own)})
+        commits = {*found.commits, *(each.lsn for each in own)}
+        selection = select(state, live, consent, commits)
         context = remarks.Context(state, self._work(state, selection), self._request, consent)
         offers = [*remarks.offers(context, selection, mistake, beside)]
         doubts = [*remarks.of_rows(context, selection, live, dropped), *remarks.of_nearby(context, found)]
-        doubts += remarks.of_search(context, mistake, own) if mistake else remarks.of_target(context, own)
+        if mistake:
+            doubts += remarks.of_meantime(context, selection, commits | {each.lsn for each in mistake.run})
+            doubts += remarks.of_search(context, mistake, own)
+        elif not (consent.other_deletes and all(row in live.rows and live.rows[row].is_back for row in state.matches)):
+            doubts += remarks.of_target(context, own)
         if mistake and not (selection.entries or offers) and max(self.search.repairs(), default=0) < mistake.last.lsn:
             remarks.refuse_unchanged(context, mistake, doubts)
         return Plan(

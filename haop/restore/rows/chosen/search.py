@@ -16,7 +16,6 @@ from haop.backup.repository import Backup, Repository, local_time
 from haop.backup.service import BackupService
 from haop.errors import Refused
 from haop.model.lsn import Lsn
-from haop.restore.rows import migration
 from haop.restore.rows.chosen import runs
 from haop.restore.rows.chosen.journal import END, Journal, Kind, Version, Write
 from haop.restore.rows.chosen.question import Question
@@ -38,6 +37,7 @@ class Mistake:
     run: set[Write]
     # Before that run: the deletes of matching rows and the recent ones of dependents, each with its table.
     deleted: dict[Write, str] = field(default_factory=dict)
+    older: dict[Write, str] = field(default_factory=dict)  # the deletes of dependents that are not recent
     changed: set[Write] = field(default_factory=set)  # the last changes of other matching rows, also before it
 
 
@@ -48,6 +48,7 @@ class Search:
         self._service, self._found, self._question, self._progress = service, found, question, progress
         self.journal = Journal(service, found, question.database_oid, question.files)
         self.states: dict[int, State] = {}  # by the position before which they end
+        self._start = END  # of the WAL that the next recovery reads at least
         # The newest first. No row can be followed across a gap in the WAL.
         first = max((wal.start for wal in wal_runs(found, found.history)), default=Lsn(END))
         usable = (each for each in found.backups if each.intact and found.history.has(each.timeline, each.end))
@@ -67,7 +68,7 @@ class Search:
         """Run the condition in a recovered copy, while the WAL since then is read."""
         state = State(self._question, recovery, self.journal)
         with self._progress.step(title) as say, ThreadPoolExecutor(1) as pool:
-            reading = pool.submit(self.journal.extend, state.position)
+            reading = pool.submit(self.journal.extend, min(state.position, self._start))
             state.read(say, reading.result, further)
             reading.result()
         return state
@@ -111,7 +112,7 @@ class Search:
         """
         mistake = self._locate()
         if mistake.last.kind is Kind.DELETED:
-            self._cover(min(mistake.run).time - LOOK_BACK)
+            self.journal.extend(self._position_before(min(mistake.run).time - LOOK_BACK))
             mistake = self._mistake() or mistake  # the journal has numbered its records anew
         for step in range(_STEPS):
             if not (lsn := self._unseen_before(mistake, is_first=not step)) or lsn in self.states:
@@ -142,11 +143,11 @@ class Search:
             ):
                 yield write
 
-    def _cover(self, time: datetime) -> None:
-        """Have the journal begin before a time."""
+    def _position_before(self, time: datetime) -> int:
+        """Return where the journal has to begin for the commits since a time."""
         found = self._found
         numbers = [number for (_, number), segment in found.segments.items() if segment.written >= time]
-        self.journal.extend(max(min(numbers, default=END) * found.segment_bytes, self.backups[-1].end.position))
+        return max(min(numbers, default=END) * found.segment_bytes, self.backups[-1].end.position)
 
     def refusal(self, way: str = _GIVE_A_TIME) -> Refused:
         """Return the error for rows that no state has shown. `way` says how to look elsewhere."""
@@ -164,6 +165,7 @@ class Search:
     def _locate(self) -> Mistake:
         places = sorted({min(each, len(self.backups) - 1) for each in _BACKUPS})
         for backup in (self.backups[place] for place in places):
+            self._start = self._position_before(backup.ended - LOOK_BACK)  # or `find` might read all WAL again
             self.look_around(backup)
             latest = None if self._mistake() or self._has_followed_row() else self.before(END)
             if latest and latest.error and all(each.error or not each.tables for each in self.states.values()):
@@ -212,31 +214,25 @@ class Search:
         repaired = max((lsn for lsn in repairs if lsn < last.lsn), default=0)
         own = {*runs.chained((write for write, _, _ in changes if write.lsn > repaired), {last})}
         mistake, matches = Mistake(last, {*own}), {each: {*each.matches} for each in self.states.values()}
-        keys = {self._key(state, row) for write, state, row in changes if write in own}
-        dependents: dict[Write, str] = {}
+        keys = {state.identity(row) for write, state, row in changes if write in own}
+        dependents: dict[Write, tuple[object, str]] = {}
         for write, state, row in changes:
             if write in own and write.kind is Kind.DELETED:
                 family = runs.family(state, row, matches[state])
                 mistake.run |= family.run
-                dependents |= {each: state.tables[each.old.file].root_name for each in family.deleted.values() if each}
-            elif write not in own and self._key(state, row) not in keys:
+                for child, end in family.deleted.items():
+                    if end:
+                        dependents[end] = state.identity(child), state.tables[child.file].root_name
+            elif write not in own and state.identity(row) not in keys:
                 if write.kind is Kind.DELETED:
                     mistake.deleted[write] = self._question.table
                 else:
                     mistake.changed.add(write)
         since = min(mistake.run).time - LOOK_BACK
-        mistake.deleted |= {
-            each: name for each, name in dependents.items() if each not in mistake.run and each.time > since
-        }
+        # Only the last delete of a row counts: it has come back after the others.
+        for write in {*{dependents[each][0]: each for each in sorted(dependents)}.values()} - mistake.run:
+            (mistake.deleted if write.time > since else mistake.older)[write] = dependents[write][1]
         return mistake
-
-    def _key(self, state: State, row: Version) -> object:
-        then = state.tables[row.file]
-        if not (table := next((each for each in self._question.members if each.oid == then.oid), None)):
-            return row
-        names, values = {term.left for term in table.key}, state.values[row].split(b"\t")
-        pairs = zip(migration.match(table, then.columns), values, strict=True)
-        return tuple(value for column, value in pairs if column and column.name in names)
 
     def _unseen_before(self, mistake: Mistake, *, is_first: bool) -> int | None:
         """Return the first commit before a run that has deleted rows which may match, or be dependents."""

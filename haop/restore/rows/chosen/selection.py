@@ -20,7 +20,7 @@ class Doubt(Enum):
     UNFOLLOWED = auto()  # a live row has the key and other values, and the WAL does not say that it is the same row
     WRITTEN_SINCE = auto()  # a nearby commit has changed the row, and so has another one
     KEPT = auto()  # a column that was dropped has got a value since
-    SEVERAL_CHANGES = auto()
+    LATER_WORK = auto()  # the row was changed by several commits, or later than other matching rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +47,7 @@ def select(state: State, pairs: Pairs, consent: Consent, nearby: Collection[int]
     selector = _Selector(state, pairs, consent)
     matches = {*state.matches}
     gone = [row for row in state.matches if selector.add_match(row)]
+    selector.add_later_work(gone)
     for row in state.further:
         selector.add_further(row, nearby)
     for row in gone:
@@ -59,13 +60,16 @@ class _Selector:
     def __init__(self, state: State, pairs: Pairs, consent: Consent) -> None:
         self._state, self._pairs, self._consent, self.result = state, pairs, consent, Selection()
         self._seen: set[Version] = set()  # among the unusable rows
+        self._changed: list[Version] = []  # the matching rows that live, and get earlier values
 
     def add_match(self, row: Version) -> bool:
         """Add a matching row, and return whether it was deleted."""
         columns, fate, doubts = self._state.question.columns, self._state.fate(row), self.result.doubts
         if not (pair := self._pair(row)):
             return fate.deletion is not None
-        is_gone = self._is_gone(row)
+        is_gone, consent = self._is_gone(row) and not fate.has_moved, self._consent
+        if pair.is_back and consent.other_deletes and not (consent.nearby_deletes or columns):
+            return True  # this state is only for the dependents that went earlier, and has older values of the row
         if is_gone and not pair.is_back:
             if columns:
                 doubts[Doubt.DELETED].append(pair)
@@ -86,8 +90,17 @@ class _Selector:
             self.result.entries[row] = _change(pair, places)
             if fate.is_lost and not {*places} <= unwritten.keys():
                 doubts[Doubt.UNFOLLOWED].append(pair)
-            elif len(fate.writes) > 1 and not columns:
-                doubts[Doubt.SEVERAL_CHANGES].append(pair)
+            elif not {*places} <= unwritten.keys():
+                self._changed.append(row)
+
+    def add_later_work(self, returning: Collection[Version]) -> None:
+        """Note the changed rows that may lose more than the mistake, which is taken to be the first run of writes."""
+        fate, entries = self._state.fate, self.result.entries
+        writes = [each for row in (*returning, *self._changed) if row in entries for each in fate(row).writes[-1:]]
+        first = {*runs.chained(writes, {min(writes)})} if writes else set()
+        for row in self._changed:
+            if entries[row].pair.commits > 1 or not first.issuperset(fate(row).writes[-1:]):
+                self.result.doubts[Doubt.LATER_WORK].append(entries[row].pair)
 
     def add_further(self, row: Version, commits: Collection[int]) -> None:
         fate = self._state.fate(row)

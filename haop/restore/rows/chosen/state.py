@@ -40,6 +40,7 @@ class EarlierTable:
     sql_name: str
     file: int
     columns: Sequence[EarlierColumn]
+    key: Sequence[int]  # the numbers of its columns; none if the table had no key
     is_chosen: bool  # it has rows of the table that was named
     is_dependent: bool  # it refers to that table, at any depth
     is_related: bool  # one of those two, or an ancestor of one
@@ -126,6 +127,12 @@ class State:
             if not self.question.columns and any(self.fate(each).may_be_gone for each in self.matches):
                 self._read_rows(dump)
                 dump.finish()
+
+    def identity(self, version: Version) -> object:
+        """Return what a row has in common with itself in another state, even if it was brought back in between."""
+        table = self.tables[version.file]
+        pairs = zip(table.columns, self.values.get(version, b"").split(b"\t"), strict=False)
+        return (table.oid, *(value for column, value in pairs if column.number in table.key)) if table.key else version
 
     def address(self, version: Version) -> str:
         return f"{self.tables[version.file].oid}:{version.ctid}"

@@ -62,6 +62,11 @@ SELECT json_build_object(
             'root_name', (SELECT json_build_array(nspname, relname) FROM pg_class JOIN pg_namespace AS n ON n.oid = relnamespace WHERE pg_class.oid = above),
             'is_chosen', member IN (TABLE chosen), 'is_dependent', member IN (TABLE dependents),
             'is_related', member IN (TABLE ancestors), 'has_parents', member IN (SELECT child FROM edges),
+            'key', coalesce((
+                SELECT key FROM pg_index, LATERAL (SELECT (indkey::int2[])[0:indnkeyatts - 1]) AS part (key)
+                WHERE indrelid = member AND indisunique AND indpred IS NULL
+                    AND key <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = member AND attnotnull)
+                ORDER BY indisprimary DESC, indisreplident DESC, indexrelid LIMIT 1), '{{}}'),
             'columns', ARRAY(
                 SELECT json_build_array(attnum, quote_ident(attname), format_type(atttypid, atttypmod)) FROM pg_attribute
                 WHERE attrelid = member AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v' ORDER BY attnum))
