@@ -53,7 +53,10 @@ def verify(application: RunningApplication, checks: Preflight, progress: Progres
 
     hint = f"see why: docker compose -p {application.project} logs; then restart it, or deploy its earlier version"
     try:
-        with progress.step("verify: the application runs"), suppress(DeadlineExceeded):  # the problems say why
+        with (
+            progress.step("verify: the application's containers run"),
+            suppress(DeadlineExceeded),
+        ):  # the problems say why
             wait_until(works, deadline=_RECOVERY_SECONDS, pause=1, waiting_for="the application")
     except HaopError as error:
         checks.unknown(f"whether the application runs: {error.message}", hint)

@@ -115,7 +115,7 @@ class PathRestore:
         if self.present and self.place.is_volume:
             mounts = f"-v {self.place.location}:/from:ro -v {self.present}:/to"
             command = f"docker run --rm -u 0 {mounts} --entrypoint cp {guard.image()['image']} -a /from/. /to"
-            return f"to use the copy, stop the application, and write it over the volume's files: {command}"
+            return f"to use the copy, write it over the volume's files while the application is stopped: {command}"
         return f"{self.text} was left as it is; to use the copy, stop the application, and move the copy into its place"
 
     def _remarks(self, done: RestoredFiles) -> Iterator[Remark]:

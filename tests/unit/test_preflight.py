@@ -200,7 +200,7 @@ def test_deployment_is_found_while_the_application_has_no_containers(monkeypatch
     assert all("app: shop@sha256:1" in each.message and "restore file /srv/shop" in each.hint for each in found)
 
 
-def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=False):
+def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=False, last_commit=900):
     manifest, task = replace(MANIFEST, mounts=(replace(MEDIA, is_data=True), FOLDER)), Mock()
     task.status.read.return_value = Status(contents=(Contents(name="media", files=60, at=1000, is_data=True),))
     task.selection.manifest = task.latest.return_value.manifest = manifest
@@ -208,7 +208,8 @@ def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=Fa
     monkeypatch.setattr(snapshot.Task, "of", lambda _: task)
     monkeypatch.setattr(snapshot, "Docker", Mock())
     monkeypatch.setattr(snapshot.volumes, "created_at", lambda _, name: {"shop_media": created}[name])
-    cluster, recovery = MagicMock(), Mock(choice=Mock(open_ended=False, commit=datetime.fromtimestamp(900, UTC)))
+    commit = datetime.fromtimestamp(last_commit, UTC)
+    cluster, recovery = MagicMock(), Mock(choice=Mock(open_ended=False, commit=commit))
     cluster.runtime.state.return_value.other_data = None
     return [*snapshot.of_uploads(cluster, recovery, kind, is_former_spelling=is_former_spelling)]
 
@@ -225,6 +226,13 @@ def remarks_on_uploads(monkeypatch, kind, *, created=None, is_former_spelling=Fa
 def test_uploads_that_went_with_the_databases_volume_are_no_success(monkeypatch, created, is_former_spelling, verdict):
     (found,) = remarks_on_uploads(monkeypatch, Kind.FROM_BACKUP, created=created, is_former_spelling=is_former_spelling)
     assert (found.verdict, "haop restore file media --to-time" in found.hint) == (verdict, True)
+    assert "in no snapshot" not in found.message
+
+
+@pytest.mark.parametrize("created", [None, 2000])
+def test_lost_volume_names_the_uploads_after_its_last_snapshot(monkeypatch, created):
+    (found,) = remarks_on_uploads(monkeypatch, Kind.FROM_BACKUP, created=created, last_commit=1270)
+    assert f"uploads from {snapshot.moment(1000)} to {snapshot.moment(1270)} are in no snapshot" in found.message
 
 
 def test_restore_of_earlier_rows_offers_the_files_of_then(monkeypatch):

@@ -89,9 +89,11 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind, *, is_former_sp
         return
     status = task.status.read() if (task := Task.of(cluster)) else None
     lacking = emptied.still_lacking(status.emptied, status.contents) if status else []
+    at = _last_commit(recovery)
     for each in lacking:
         hint = "get the files: " + file_command(each.name, each.at) if each.at else "haop status"
-        yield Remark(Verdict.MISSING, f"{each.loss}, and this restore brings back only the database", hint)
+        message = f"{each.loss}, and this restore brings back only the database{_later_uploads(each.at, at)}"
+        yield Remark(Verdict.MISSING, message, hint)
     if lacking:
         return
     if not (kind is Kind.FROM_BACKUP or _has_lost_data(cluster)):
@@ -101,11 +103,10 @@ def of_uploads(cluster: Cluster, recovery: Recovery, kind: Kind, *, is_former_sp
         task
         and status
         and not is_former_spelling
-        and (lost := [*_lost_volumes(task.latest(status).manifest, status.contents)])
+        and (lost := [*_lost_volumes(task.latest(status).manifest, status.contents, at)])
     ):
         yield from lost
         return
-    at = _last_commit(recovery)
     mounts = [(each.name, each.at) for each in status.contents if each.is_data and each.at] if status else []
     first, *others = (file_command(name, time) for name, time in mounts or [("PATH", at)])
     hint = "if they are lost too: " + first + "".join(f"; {each}" for each in others)
@@ -122,18 +123,27 @@ def of_earlier_rows(cluster: Cluster, recovery: Recovery) -> Iterator[Remark]:
         yield Remark(Verdict.NOTE, message, "to get the files of then beside them: " + commands)
 
 
-def _lost_volumes(manifest: Manifest, contents: Iterable[Contents]) -> Iterator[Remark]:
+def _later_uploads(full_at: float, last_commit: float) -> str:
+    """Return a clause about the uploads that restored rows may refer to, and that the last full snapshot lacks."""
+    if not full_at or last_commit <= full_at:
+        return ""
+    return f"; uploads from {moment(full_at)} to {moment(last_commit)} are in no snapshot, but their rows return"
+
+
+def _lost_volumes(manifest: Manifest, contents: Iterable[Contents], last_commit: float) -> Iterator[Remark]:
     """Report the volumes of uploads that are not those which the last snapshot has read."""
     places = {each.name: each.location for each in manifest.mounts if not each.location.startswith("/")}
     for each in (each for each in contents if each.is_data and each.files and each.at and each.name in places):
         with closing(Docker().client) as client:
             created = volumes.created_at(client, places[each.name])
         subject = f"the volume {each.name}, which had {each.amount},"
-        hint = "before you start the application, get the files: " + file_command(each.name, each.at)
+        command, later = file_command(each.name, each.at), _later_uploads(each.at, last_commit)
         if created is None:
-            yield Remark(Verdict.MISSING, f"{subject} is gone, and this restore brings back only the database", hint)
+            message = f"{subject} is gone, and this restore brings back only the database{later}"
+            yield Remark(Verdict.MISSING, message, "before you start the application, get the files: " + command)
         elif created > each.at:
-            yield Remark(Verdict.UNKNOWN, f"{subject} was created again, and may lack them", hint)
+            message = f"{subject} was created again, and may lack them{later}"
+            yield Remark(Verdict.UNKNOWN, message, "stop the application, and get the files: " + command)
 
 
 def _last_commit(recovery: Recovery) -> float:
