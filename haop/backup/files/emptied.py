@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypeVar
 
-from haop.backup.files.manifest import Mount
+from haop.backup.files.manifest import Manifest, Mount
 
 UNKNOWN = 0  # in place of a time; then no snapshot may expire
 _LEFT_OVER = 10  # one file in so many: the application may have written some again, such as a placeholder
@@ -76,6 +76,23 @@ def since(
 def still_lacking(lost: Iterable[Contents], present: Sequence[Contents]) -> list[Contents]:
     """Return the lost contents whose mounts have fewer files than then."""
     return [each for each in lost if not (now := successor(each, present)) or now.files < each.files]
+
+
+def of_manifest(manifest: Manifest, at: float) -> tuple[Contents, ...]:
+    """Return the contents that a snapshot has recorded. `at` is just after its end."""
+    return tuple(
+        Contents(
+            name=mount.name,
+            targets=mount.targets,
+            files=manifest.file_counts[mount.name],
+            checksums=manifest.path_checksums.get(mount.name, ()),
+            at=at,
+            is_data=mount.is_data,
+            excluded=tuple(each for each in manifest.left_out if each.startswith(f"{mount.name}/")),
+        )
+        for mount in manifest.mounts
+        if mount.name in manifest.file_counts
+    )
 
 
 def of_names(names: Iterable[str]) -> tuple[Contents, ...]:

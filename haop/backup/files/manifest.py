@@ -51,6 +51,8 @@ class Manifest:
     configurations: Mapping[str, str] = field(default_factory=dict)  # Compose's hash of each service
     problems: tuple[str, ...] = ()  # why files are missing: unreadable ones, and mounts that are gone or emptied
     full_at: Mapping[str, float] = field(default_factory=dict)  # when each emptied mount last had its files
+    file_counts: Mapping[str, int] = field(default_factory=dict)  # of each mount that has files
+    path_checksums: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # of the mounts with few files
     sqlite_files: tuple[str, ...] = ()  # paths that have a consistent copy
     database_paths: tuple[str, ...] = ()  # files and folders of databases, which were read while in use
 

@@ -1,6 +1,7 @@
 """Records the mounts to back up at each `haop up`, and starts and stops what backs them up."""
 
 import logging
+import math
 import platform
 import time
 from collections.abc import Sequence
@@ -10,6 +11,7 @@ from functools import partial
 from haop.application.mount_names import unused_entries
 from haop.backup.config import Archive, Offsite
 from haop.backup.files import emptied, jobs, mounts, timer
+from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application
 from haop.backup.files.records import SELECTION, Selection, Status
 from haop.backup.files.selection import EXCLUDED
@@ -64,6 +66,14 @@ def hand_over(old: Project, new: Project) -> None:
         SELECTION.write(new, selection)
 
 
+def continue_from(project: Project, restored: Manifest, ended: float) -> None:
+    """Let the first snapshot of a restored application notice a mount that was emptied since the restored snapshot."""
+    if selection := SELECTION.read(project):
+        found = emptied.of_manifest(restored, math.ceil(ended))
+        contents = tuple(each for each in found if emptied.successor(each, selection.manifest.mounts))
+        StatusStore.of(project).update(lambda status: status if status.taken_at else replace(status, contents=contents))
+
+
 def stop(project: Project) -> None:
     """Remove the timer's container, and that of a running job."""
     docker = Docker()
@@ -95,9 +105,15 @@ def _resumed(status: Status, destination: str) -> Status:
     if status.taken_at and status.destination != destination:
         message = "the earlier snapshots of the files stay in %s, below %s/; only plain restic reads them from here on"
         _LOG.warning(message, status.destination, FILE_SNAPSHOTS)
-    left = (replace(each, left_in=each.left_in or status.destination) for each in status.emptied)
-    held = tuple(replace(each, left_in="") if each.left_in == destination else each for each in left)
-    anew = Status(destination=destination, images=status.images, emptied=held)
+
+    def moved(contents: Sequence[emptied.Contents]) -> tuple[emptied.Contents, ...]:
+        left = (replace(each, left_in=each.left_in or status.destination) for each in contents)
+        return tuple(replace(each, left_in="") if each.left_in == destination else each for each in left)
+
+    # The first snapshot in the new place must notice a mount that was emptied since the last one in the former.
+    anew = Status(
+        destination=destination, images=status.images, contents=moved(status.contents), emptied=moved(status.emptied)
+    )
     kept = status if status.destination == destination else anew
     if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
         kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")

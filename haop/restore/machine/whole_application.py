@@ -10,6 +10,7 @@ from haop.application import override_file, start_command
 from haop.application.adoption_record import AdoptionRecord
 from haop.application.compose_project import ComposeProject
 from haop.application.override import Override
+from haop.backup.files import setup as file_backup
 from haop.backup.files.choice import moment
 from haop.backup.files.manifest import Manifest
 from haop.backup.files.mounts import Application, deployed_override
@@ -105,8 +106,10 @@ class ApplicationStart:
         done = "the database and the files are back"
         for remark in files.stored.chosen.remarks():
             checks.note(remark)
-        for doubt in _doubts(files, begun):
+        for doubt in (doubts := _doubts(files, begun)):
             checks.missing(doubt)
+        if not doubts:  # else a mount may lack files that were never restored
+            file_backup.continue_from(cluster.project, files.stored.manifest, files.stored.chosen.snapshot.ended)
         if not (application := Application.of(cluster.project)):
             checks.note(f"the application ran these images: {', '.join(files.image_names(with_digests=True))}")
             checks.missing(f"{done}, but the store does not say how the application connects")

@@ -254,7 +254,29 @@ def test_uploads_are_lost_although_the_application_has_written_its_first_files_a
     assert bool(take_uploads(tmp_path / "now", left, contents=earlier, examined_at=examined_at).emptied) == is_lost
 
 
-def take_uploads(folder, names, *, contents=(), examined_at=0):
+def test_mount_that_is_emptied_before_the_first_snapshot_of_a_restored_machine_is_noticed(tmp_path, monkeypatch):
+    manifests, statuses = [], [Status()]
+    take_uploads(tmp_path / "lost", "a b c", manifests=manifests)
+    monkeypatch.setattr(setup, "SELECTION", Mock(read=lambda _: Mock(manifest=manifests[0])))
+    store = Mock(update=lambda change: statuses.append(change(statuses[-1])))
+    monkeypatch.setattr(setup.StatusStore, "of", lambda _: store)
+    setup.continue_from(Mock(), manifests[0], 1000.5)
+    (lost,) = take_uploads(tmp_path / "restored", "new", contents=statuses[-1].contents).emptied
+    assert (lost.files, lost.at) == (3, 1001)
+
+
+def test_mount_that_is_emptied_during_a_change_of_the_store_is_noticed(tmp_path):
+    before = Status(destination="s3://shop/old", contents=take_uploads(tmp_path / "before", "a b c").contents)
+    (lost,) = take_uploads(tmp_path / "now", "new", contents=setup._resumed(before, "s3://shop/new").contents).emptied
+    assert lost.left_in == "s3://shop/old"
+
+
+def take_uploads(folder, names, *, contents=(), examined_at=0, manifests=None):
+    def store(_restic, manifest, *_, **__):
+        if manifests is not None:
+            manifests.append(manifest)
+        return defaultdict(int, snapshot_id="1"), []
+
     for name in names.split():
         write(folder / name, "")
     mount = Mount(name="uploads", source="uploads", location=str(folder), is_data=True)
@@ -262,7 +284,7 @@ def take_uploads(folder, names, *, contents=(), examined_at=0):
     job = Take(manifest=manifest, skipped=(), excluded=(), tags={}, known_sqlite_files=(), examined_at=examined_at)
     with (
         patch("haop.backup.files.manifest.snapshot_path", lambda location: location),
-        patch.object(snapshot, "_store", return_value=(defaultdict(int, snapshot_id="1"), [])),
+        patch.object(snapshot, "_store", store),
         patch.object(snapshot, "remember_objects"),
     ):
         return snapshot.take(Mock(), replace(job, contents=contents))

@@ -13,7 +13,9 @@ from tests.journeys.losses.stack import FILES, Stack
 
 _FIRST_UPLOADS = 20  # few, but more than a history adds
 _REPAIR_SECONDS = 240
-_REPAIRS = re.compile(r"haop (acknowledge|up|backup --full|backup|drill restore --offsite)(?! [a-z-])")
+_REPAIRS = re.compile(
+    r"haop (acknowledge|up|backup --full|backup prune|backup verify|backup|drill restore --offsite)(?! [a-z-])"
+)
 
 
 class Owner:
@@ -100,7 +102,7 @@ class Owner:
         fetched = rescue.fetch_files(self.machine, hint)
         commands = _REPAIRS.findall(hint)
         for command in commands:
-            self.machine.haop(f"{command} --yes" if command.startswith(("up", "drill")) else command)
+            self.machine.haop(f"{command} --yes" if command.startswith(("up", "drill", "backup prune")) else command)
         if "acknowledge" in commands:  # the owner gives up only the files of which haop has told
             given_up = [each for each in self.ledger.uploads if each.is_wiped and each.mount in promise.why]
             if missed := [each for each in given_up if each.is_held and each.content not in fetched]:

@@ -45,6 +45,8 @@ def take(repositories: Repositories, job: Take) -> Taken:
         mounts=tuple(replace(each, is_file=Path(each.path).is_file()) for each in job.manifest.mounts),
         problems=(*problems, *(each.loss for each in lacking)),
         full_at={each.name: each.at for each in lacking if each.at},
+        file_counts={each.name: each.files for each in contents if each.files},
+        path_checksums={each.name: each.checksums for each in contents if each.checksums},
         sqlite_files=tuple(copied),
         database_paths=(*sorted(found.database_folders), *found.sqlite_files),
     )
