@@ -58,6 +58,13 @@ class FileRepository:
         """The place of the repository, for the operator."""
         return f"the offsite store {self.store.path}" if self.store else str(self.folder)
 
+    @property
+    def server(self) -> str:
+        """The endpoint or SFTP host of the store, which the description lacks."""
+        if not self.store:
+            return ""
+        return self.store.sftp.known_host if self.store.sftp else self.store.endpoint.rstrip("/")
+
     def is_busy(self) -> bool:
         """Return whether a job that writes is running."""
         docker = Docker()

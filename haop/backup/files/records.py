@@ -37,6 +37,7 @@ class Status:
     """The results of the last jobs. Times are seconds since 1970; 0: never."""
 
     destination: str = ""
+    server: str | None = None  # of the destination: its endpoint or SFTP host; None: not recorded
     machine: str = ""
     resumed_at: float = 0  # by `haop up`
     attempted_at: float = 0

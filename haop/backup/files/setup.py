@@ -54,7 +54,8 @@ def refresh(cluster: Cluster, archive: Archive, progress: Progress) -> None:
             store.update(partial(_with_selection, selection=selection))
     if task := Task.of(cluster):
         jobs.provide_image(progress)
-        store.update(partial(_resumed, destination=task.repository.description))
+        place = task.repository
+        store.update(lambda status: _on_server(_resumed(status, place.description), place.server))
         if project.spec.hosts:
             save_selection(project, task.selection)
             timer.start(task)
@@ -118,6 +119,13 @@ def _resumed(status: Status, destination: str) -> Status:
     if INCOMPLETE in kept.problems:  # with the former mounts; without their digest, the next snapshot is due
         kept = replace(with_problem(kept, INCOMPLETE, ""), selection="")
     return replace(kept, machine=platform.node(), resumed_at=time.time(), attempted_at=0)
+
+
+def _on_server(status: Status, server: str) -> Status:
+    """Return the status for a store on this server. The snapshots of the same path on another one do not count."""
+    if status.server in {None, server}:
+        return replace(status, server=server)
+    return replace(status, server=server, taken_at=0, snapshot="", damage="", loss="")
 
 
 def _local_folder(project: Project, archive: Archive, earlier: Selection | None) -> str | None:

@@ -335,3 +335,9 @@ def test_emptied_mount_names_the_former_store_that_has_its_files():
     moved = setup._resumed(Status(destination="s3://shop/old", emptied=(UPLOADS,)), "s3://shop/new")
     assert "only s3://shop/old has" in message(moved)
     assert "haop keeps the last snapshot" in message(setup._resumed(moved, "s3://shop/old"))
+
+
+@pytest.mark.parametrize(("recorded", "counts"), [(None, True), ("https://new", True), ("https://former", False)])
+def test_snapshot_under_the_same_path_of_another_provider_neither_counts_nor_is_reported_as_lost(recorded, counts):
+    found = setup._on_server(Status(server=recorded, taken_at=1, snapshot="1"), "https://new")
+    assert (found.server, bool(found.snapshot_at), bool(found.snapshot)) == ("https://new", counts, counts)
