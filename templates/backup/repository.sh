@@ -167,7 +167,7 @@ health() {
     for folder in "$repository"/displaced/*; do if [ -d "$folder" ]; then echo "displaced ${folder##*/}"; fi; done
     print_labelled copied "$repository/offsite.copied"
     print_labelled sent "$repository/offsite.complete"
-    print_labelled elsewhere "$repository/offsite.backups"
+    print_stored_backup
     for name in lacking deleted; do print_labelled "$name" "$repository/offsite.$name"; done
     print_unsent
     print_labelled rival "$repository/offsite.rival"

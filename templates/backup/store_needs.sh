@@ -7,6 +7,15 @@ store_needs_full_backup() {  # whether the store cannot get the newest backup, o
     return 1
 }
 
+# Prints "elsewhere ID" of the store's newest backup. offsite.backups waits for all older backups, which may take a day.
+print_stored_backup() {
+    if [ -s "$repository/offsite.backups" ]; then
+        print_labelled elsewhere "$repository/offsite.backups"
+    elif [ -f "$repository/offsite.stored" ] && [ ! -e "$repository/offsite.lacking" ] && [ ! -e "$repository/offsite.restored" ]; then
+        sed -n 's/^backups \([0-9TZ]*\)[.]info .*/elsewhere \1/p' "$repository/offsite.stored" 2>/dev/null | sort | tail -n 1
+    fi
+}
+
 # Prints "unsent TIME" of the first commit after the WAL of the last upload, or "unsent none"; nothing if that is unknown. New
 # WAL alone does not tell, because a checkpoint writes some, too.
 print_unsent() {

@@ -9,6 +9,7 @@ import pytest
 from haop.backup.repository import parse_health
 from tests.backup.store import BUCKET
 from tests.backup.test_offsite_protocol import FIRST, SECOND, machine, methods, segment, store, wal  # noqa: F401
+from tests.checkout import ROOT
 
 # ruff: noqa: F811 - fixtures
 
@@ -146,6 +147,20 @@ def test_uploads_to_the_former_store_do_not_count(first, store):
     first.environment["HAOP_STORE"] = f"{BUCKET}/other"
     first.start("true")
     assert [name for name in ("copied", "backups", "deleted") if (first.home / f"offsite.{name}").exists()] == []
+
+
+def test_first_upload_has_its_newest_backup_before_the_older_ones_and_a_position_after_all_wal(machine):
+    made, needs = machine(), f"repository={{}}; . {ROOT}/templates/backup/store_needs.sh; print_stored_backup"
+
+    def stored_backup():
+        return subprocess.check_output(("sh", "-ec", needs.format(made.home)), text=True).split()[1:]
+
+    made.back_up(SECOND, 2)
+    made.put(f"wal/{segment(3)}.partial", wal(100))
+    made.start("refresh_listing wal")
+    assert (stored_backup(), made.read("reached", "original")) == ([], "")
+    made.run(f"copy_changes && id={SECOND} && copy_backup")
+    assert (stored_backup(), made.read("reached", "original").split()[0]) == ([SECOND], segment(3))
 
 
 def test_a_day_with_a_commit_each_minute_stays_within_6000_requests(first, store):
