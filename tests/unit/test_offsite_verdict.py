@@ -100,7 +100,7 @@ def test_no_has_its_reason_and_outweighs_an_earlier_proof(changes, why):
         pytest.param(f"{LOCAL};copied 5000;unsent 1970-01-01T02:46:20.0", "0/200", 20, id="one commit after a pause"),
         pytest.param(f"{LOCAL};copied 9700;unsent 1970-01-01T02:00:00.0", "0/200", 300, id="that commit was sent"),
         pytest.param(f"{LOCAL};copied 9600", "0/200", 400, id="several segments"),
-        pytest.param(f"{LOCAL};copied 9950;sent 9600", "0/200", 400, id="the archive was behind at the upload"),
+        pytest.param(f"{LOCAL};copied 9800;sent 9600", "0/200", 400, id="the archive was behind at the upload"),
         pytest.param("current 9000 1 0/200;copied 9990;unsent none", "0/300", 1000, id="the archive is stalled"),
         pytest.param("current 20000 1 0/200;copied 20000", "0/300", None, id="the clock was set back"),
         pytest.param(LOCAL, "0/200", None, id="nothing was uploaded"),
@@ -111,6 +111,14 @@ def test_lag_is_the_age_of_the_oldest_missing_commit_and_alerts_at_five_minutes(
     assert verdict(report=report(text), written=position).lag_seconds == seconds
     alerts = [(alert.name, alert.seconds) for alert in map(alert_of, findings.assess(report(text), position, NOW))]
     assert alerts == [("HaopOffsiteBehind", 0)] * (seconds is not None and seconds >= 300)
+
+
+def test_failover_after_a_long_outage_is_no_alert_while_the_next_upload_is_awaited():
+    assert [*findings.assess(report(f"{STORED};sent 9000"), Lsn.parse("0/200"), NOW)] == []
+
+
+def test_host_whose_clock_is_some_seconds_ahead_keeps_its_proof():
+    assert verdict(report=report(f"{STORED};current 10005 1 0/200;copied 10002")).answer == "proved"
 
 
 @pytest.mark.parametrize(

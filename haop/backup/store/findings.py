@@ -11,6 +11,7 @@ from haop.model.text import elapsed_seconds
 
 LOGS = "haop logs --node offsite"
 _MAX_LAG = timedelta(minutes=5)
+_ROUND = timedelta(minutes=2)  # while the archive and the uploads work, each has succeeded within this time
 _MENDING = timedelta(minutes=5)  # after a restore or a gap, the next backup usually arrives within this time
 _REPORTED_FOR = timedelta(days=7)
 
@@ -31,6 +32,11 @@ def lag(report: Health, written: Lsn | None, now: datetime) -> timedelta | None:
     return max(now - since, timedelta()) if since - now < _MAX_LAG else None  # the clock was set back
 
 
+def _is_catching_up(report: Health, now: datetime) -> bool:
+    """Return whether the next upload will end the lag. The time without a primary before a failover counts as lag."""
+    return all(each and now - each < _ROUND for each in (report.current, report.offsite_synced_at))
+
+
 def incomplete_since(report: Health) -> datetime | None:
     """Return since when the store lacks what a restore needs; None also while it awaits its very first backup."""
     since, deleted = report.offsite_lacks_since, report.offsite_deleted
@@ -49,7 +55,7 @@ def lacking(report: Health) -> str:
 
 def assess(report: Health, written: Lsn | None, now: datetime) -> Iterator[Finding]:
     """Yield the findings for the report of the backup service whose repository the store copies."""
-    if (behind := lag(report, written, now)) and behind >= _MAX_LAG:
+    if (behind := lag(report, written, now)) and behind >= _MAX_LAG and not _is_catching_up(report, now):
         yield Finding(
             code="offsite-behind",
             severity=Severity.ERROR,

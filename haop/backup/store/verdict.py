@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import TypeAlias
 
 from haop.backup import limits
@@ -19,6 +19,7 @@ from haop.model.restore_limits import Reach
 Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
 
 _DRILL = Hint("haop drill restore --offsite", "drill")
+_CLOCK_MARGIN = timedelta(minutes=1)  # the backup service's host may be ahead of this machine
 _ONLY_LOCAL = ("backup-disk", "backup-anew")
 _OF_FILES = ("file-backup-damaged", "file-backup-failed", "file-backup-old", "file-backup-new-mount")
 
@@ -28,7 +29,7 @@ class Evidence:
     """All that decides."""
 
     report: Health | None  # of the backup service whose repository the store copies; None: it has not answered
-    store: str  # the digest of the present store and password
+    store: str  # the present `store_digest`
     drill: OffsiteDrill | Gap | None = None  # the last one
     findings: Sequence[Finding] = ()  # all of `haop status`
     written: Lsn | None = None  # by the primary
@@ -48,7 +49,7 @@ def judge(evidence: Evidence, now: datetime) -> OffsiteVerdict:
         case Gap(why=reason):
             why = f"the result of the last drill cannot be read: {reason}"
         case OffsiteDrill(store=store) if store != evidence.store:
-            why = "the store or its password has changed since the last drill"
+            why = "the store, its password or backup.files has changed since the last drill"
         case OffsiteDrill(is_restored=False):
             why = "the last drill had no room for a restore, and has only verified the objects"
         case OffsiteDrill(at=at):
@@ -89,7 +90,7 @@ def _of_database(report: Health | None, now: datetime) -> Iterator[Obstacle]:
         yield lacking(report), LOGS
     elif not (report.offsite_backup and report.offsite_synced_at):
         yield "the first backup and its WAL have not arrived in the offsite store", LOGS
-    elif (reach := limits.of_store(report, now).reach) is Reach.GAP:
+    elif (reach := limits.of_store(report, now + _CLOCK_MARGIN).reach) is Reach.GAP:
         yield "the WAL after the offsite store's newest backup has a gap", LOGS
     elif reach is not Reach.POINT_IN_TIME:
         yield "haop cannot tell how far the offsite store reaches", "haop backup list --offsite"
