@@ -99,6 +99,17 @@ def sftp(folder, address):
         yield Store(f"sftp://{getpass.getuser()}@{address}:{port}{files}", variables, objects)
 
 
+@contextmanager
+def sftp_with_password(folder, address):
+    """Start rclone's SFTP server, which needs no account of this machine for a password."""
+    port, host_key, files = support.free_ports(1), new_key(folder / "host"), folder / "store"
+    files.mkdir()
+    login = ("--user", "shop", "--pass", KEY, "--authorized-keys", "", "--key", folder / "host")
+    argv = ("rclone", "serve", "sftp", files, "--addr", f"{address}:{port}", "--dir-cache-time", "0", *login)
+    with _listening(argv, folder, address, port):
+        yield Store(f"sftp://shop@{address}:{port}/shop", {"OFFSITE_HOST_KEY": host_key, "OFFSITE_KEY": KEY}, dict)
+
+
 def _bucket(endpoint, key):
     session = boto3.Session(KEY_ID, key, region_name="us-east-1")
     return session.resource("s3", endpoint_url=endpoint, config=Config(proxies={})).Bucket(BUCKET)

@@ -154,8 +154,9 @@ def test_failing_store_ends_the_job_with_the_reason(files, store):
         files.take()
 
 
-def test_sftp_store_needs_the_pinned_host_key(files, folder):
-    with stores.sftp(folder, docker_bridge()) as server:
+@pytest.mark.parametrize("serve", [stores.sftp, stores.sftp_with_password])
+def test_sftp_store_is_listed_and_needs_the_pinned_host_key(files, folder, serve):
+    with serve(folder, docker_bridge()) as server:
         files.connect(server.url, server.variables)
         assert not files.take().refuses_deletion
         for pack in folder.rglob("haop-files/data/*/*"):
