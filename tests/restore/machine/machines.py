@@ -65,7 +65,9 @@ def lost_stack(command, change, /, **service):
             for name, value in {"ENDPOINT": store.url, "KEY_ID": KEY_ID, "KEY": KEY}.items():
                 patch.setenv(f"OFFSITE_{name}", value)
             stack.haop(*command, "db", "--backup", str(stack.repository), "--offsite", URL, "--yes")
+        stack.bucket = store.bucket
         change(stack)
+        del stack.bucket  # the stack is copied
         stack.haop("backup", "--full")
         stack.docker("restart", f"{stack.project.name}-offsite-1")  # it begins with an upload
         newest, copied = max(stack.repository.glob("backups/*.info")).stem, stack.repository / "offsite.backups"

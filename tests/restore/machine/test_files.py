@@ -17,6 +17,8 @@ def lost():
         add_application(stack)
         fill(uploads(stack))
         stack.haop("adopt", "db", "--backup-files", "--yes")
+        stack.bucket.objects.filter(Prefix="shop/haop-files/keys/").delete()  # so a later repository gets the snapshots
+        assert "the key of restic's repository was gone" in " ".join(stack.haop("backup").split())
         write(uploads(stack) / "early.png", "early")
         stack.write()
         stack.before_deployment = stack.sql("SELECT pg_current_wal_insert_lsn()")
@@ -59,6 +61,9 @@ def test_production_starts_with_all_its_files(lost):
         assert described(uploads(new)) == new.uploads
         seen = new.docker("compose", "exec", "app", "cat", "/licence.key", "/media/song.ogg", "/src/manage.py")
         assert seen == "the licencela laversion 2"
+        (uploads(new) / "late.png").unlink()
+        new.haop("restore", "file", "uploads/late.png")
+        assert (uploads(new) / "late.png").read_text() == "late"
         assert "files: " in new.haop("backup")
 
 
