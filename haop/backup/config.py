@@ -258,6 +258,8 @@ class Offsite(Sidecar):
         if sftp and not 0 < sftp.port < 2**16:
             raise SpecError(table.key("store"), f"expected a port from 1 to 65535, not {sftp.port}")
         is_drill_chosen, drill_seconds = "drill_every" in table.values, table.duration("drill_every", 0.0)
+        if 0 < drill_seconds < 3600:  # "3m" may be meant as months, and each drill pays for its downloads
+            raise SpecError(table.key("drill_every"), 'expected at least "1h", such as "30d"; or "0s" for never')
         is_one = isinstance(table.values.get("host_key"), str)
         pinned = (table.text("host_key", None) or "",) if is_one else table.texts("host_key")
         made = cls(

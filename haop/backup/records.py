@@ -11,7 +11,7 @@ class OffsiteDrill:
 
     id: str  # of its report
     at: float  # when it began, in seconds since 1970
-    store: str  # `last_drill.store_digest` of the store and the password that production had
+    store: str  # `last_drill.store_digest` of production at that time
     is_restored: bool  # False: there was no room for a copy, and the objects were only verified as a stream
     problems: tuple[str, ...] = ()  # why a lost machine would not come back whole; with none the drill has passed
     lacks: tuple[str, ...] = ()  # what else a lost machine would lack, by the owner's choice

@@ -108,7 +108,8 @@ def assert_every_metric_has_a_series(shop: Cluster) -> None:
 def unavailable_metrics(shop: Cluster) -> set[str]:
     """The metrics that this build of PostgreSQL cannot have, and those that need a second machine or an application."""
     of_tls = () if shop.runtime.tls else ("haop_certificate_expiry_timestamp_seconds",)
-    return {*OF_A_FOLLOWER, "haop_file_backup_timestamp_seconds", *of_tls}
+    of_store = {"haop_offsite_restorable", "haop_offsite_proved_timestamp_seconds", "haop_offsite_lag_seconds"}
+    return {*OF_A_FOLLOWER, "haop_file_backup_timestamp_seconds", *of_tls, *of_store}
 
 
 def assert_every_expression_has_a_series(shop: Cluster) -> None:

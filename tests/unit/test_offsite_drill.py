@@ -2,17 +2,26 @@
 
 import os
 import time
+from dataclasses import replace
+from unittest.mock import Mock
 from xml.etree import ElementTree as ET
 
 import pytest
 
+from haop.backup.config import Offsite
 from haop.backup.files.manifest import CONFIGURATION, Manifest, Mount
+from haop.backup.files.records import Status
+from haop.backup.files.worker.restic import Output
 from haop.backup.records import OffsiteDrill
+from haop.backup.store.last_drill import store_digest
+from haop.core.project import load_folder
+from haop.errors import Refused
 from haop.model.application_report import Image
-from haop.restore.drill import database, files, schedule, summary
+from haop.restore.drill import database, files, files_worker, schedule, scheduled, summary
 from haop.restore.drill.files_worker import Compare, Comparison
 from haop.restore.drill.production import Relation
-from haop.restore.drill.records import OffsiteReport
+from haop.restore.drill.records import Downloads, OffsiteReport
+from tests import support
 
 HOUR, MONTH = 3600, 30 * 86400
 
@@ -33,6 +42,62 @@ HOUR, MONTH = 3600, 30 * 86400
 def test_drill_is_due_for_another_store_after_its_interval_and_ever_later_after_failures(store, failures, age, is_due):
     last = OffsiteDrill(id="1", at=0, store=store, is_restored=True, failures=failures)
     assert schedule.is_due(last, "same", MONTH, age) is is_due
+
+
+@pytest.mark.parametrize(
+    ("count", "age", "may"),
+    [(0, 0, True), (1, 0, True), (2, HOUR - 1, False), (2, HOUR, True), (4, 15 * HOUR, False), (1000, MONTH, True)],
+)
+def test_drill_that_never_ends_downloads_ever_more_rarely(count, age, may):
+    assert schedule.may_download(Downloads(count, at=0), MONTH, age) is may
+
+
+@pytest.mark.parametrize(
+    ("changes", "waits"),
+    [
+        ({}, False),
+        ({"taken_at": 0}, True),
+        ({"selection": "fewer mounts"}, True),
+        ({"versions": {"app": "former"}}, True),
+        ({"taken_at": 0, "problems": {"snapshot": "why"}}, False),
+    ],
+)
+def test_scheduled_drill_waits_for_a_snapshot_that_is_due(changes, waits):
+    task = Mock(digest="mounts", containers=lambda: [{"Labels": {"com.docker.compose.service": "app"}, "Id": "1"}])
+    task.status.read.return_value = replace(Status(taken_at=1, selection="mounts", versions={"app": "1"}), **changes)
+    assert scheduled.awaits_snapshot(task) is waits
+
+
+def project_with(folder, *, backup="", offsite="", key="key", password="password"):  # noqa: S107 - of no store
+    root = support.make_project(folder, runtime="compose").project.root
+    with (root / "haop.toml").open("a") as config, (root / ".env").open("a") as env:
+        config.write(
+            f'\n[backup]\nrepository = "/backups"\n{backup}\n[offsite]\nstore = "s3://bucket/shop"\n{offsite}\n'
+        )
+        env.write(f"OFFSITE_KEY_ID=id\nOFFSITE_KEY={key}\nOFFSITE_PASSWORD={password}\n")
+    return load_folder(root)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_kept"),
+    [({"key": "new"}, True), ({"password": "new"}, False), ({"backup": "files = true"}, False)],
+)
+def test_proof_ends_with_another_password_and_when_the_store_gets_the_files(tmp_path, changes, is_kept):
+    before, after = project_with(tmp_path / "before"), project_with(tmp_path / "after", **changes)
+    assert (store_digest(before) == store_digest(after)) is is_kept
+
+
+def test_interval_in_minutes_is_refused_because_months_may_be_meant(tmp_path):
+    assert project_with(tmp_path / "never", offsite='drill_every = "0s"').spec.sidecars[Offsite.name].drill_seconds == 0
+    with pytest.raises(Refused, match=r"offsite\.drill_every.*at least"):
+        project_with(tmp_path / "often", offsite='drill_every = "3m"')
+
+
+def test_damage_of_the_chosen_snapshot_is_found_although_a_later_repository_is_whole():
+    damage = Output(1, [{"message_type": "summary", "num_errors": 1}], ["pack 1 does not exist"])
+    earlier, newest = Mock(run=Mock(return_value=damage)), Mock(run=Mock(return_value=Output()))
+    found = files_worker.read(Mock(newest=newest, holding={"chosen": earlier}.get), "chosen")
+    assert found.damage == "pack 1 does not exist"
 
 
 def test_copy_needs_only_the_tables_that_production_had_throughout():

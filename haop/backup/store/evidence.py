@@ -38,7 +38,7 @@ def _store_and_drill(project: Project, *, has_secrets: bool) -> tuple[str, Offsi
     try:
         drill = LastDrill.of(project).read()
         if has_secrets:
-            return store_digest(recovery_file.variables(project)), drill
+            return store_digest(project), drill
     except (HaopError, OSError) as error:
         return "", Gap(str(error))
-    return drill.store if drill else "", drill  # `haop up` deletes the result for another store or password
+    return drill.store if drill else "", drill  # `haop up` deletes a result with another digest

@@ -2,13 +2,15 @@
 
 import hashlib
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from haop.backup.config import archive_with_files
 from haop.backup.records import LAST_OFFSITE_DRILL, OffsiteDrill
+from haop.backup.store import recovery_file
 from haop.backup.store.access import ENDPOINT, PASSWORD, STORE, normalised_url
 from haop.clients.etcd import client
 from haop.core.project import Project
@@ -54,7 +56,11 @@ class LastDrill:
             LAST_OFFSITE_DRILL.remove(Path(self.folder))
 
 
-def store_digest(variables: Mapping[str, str]) -> str:
-    """Return a digest of the store and the password among a recovery file's variables; a new key keeps it. Pure."""
+def store_digest(project: Project) -> str:
+    """Return a digest of what a drill proves: the store, its password, and whether it gets the application's files.
+
+    A new key keeps the digest.
+    """
+    variables, has_files = recovery_file.variables(project), bool(archive_with_files(project.spec.sidecars))
     address = [normalised_url(variables.get(name, "")) for name in (STORE, ENDPOINT)]
-    return hashlib.sha256(json.dumps([*address, variables.get(PASSWORD, "")]).encode()).hexdigest()[:16]
+    return hashlib.sha256(json.dumps([*address, variables.get(PASSWORD, ""), has_files]).encode()).hexdigest()[:16]

@@ -132,7 +132,7 @@ def restore(
     \b
     Exit codes:
       0  passed
-      2  there is no backup; with --offsite, no store
+      2  there is no backup; with --offsite, no store or no recovery file
       3  the backup is damaged, or an objective was missed; with --offsite, a lost machine would not come back whole
       4  not run: the cluster is not healthy enough
       5  inconclusive

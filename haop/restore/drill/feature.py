@@ -24,16 +24,15 @@ from haop.system.tolerance import tolerated
 
 class OffsiteDrillFeature(Feature):
     def after_up(self, cluster: Cluster, progress: Progress) -> None:
-        """Forget the result for another store or password. Over hosts the notifiers could not tell."""
+        """Forget a result that has another `store_digest`. Over hosts the notifiers could not tell."""
         project = cluster.project
         if Offsite.name not in project.spec.sidecars or project.lacks_applied_env:
             return
-        from haop.backup.store import recovery_file
         from haop.backup.store.last_drill import LastDrill, store_digest
 
         with tolerated("the result of the last offsite drill was not examined", HaopError, OSError):
             last = LastDrill.of(project)
-            if (result := last.read()) and result.store != store_digest(recovery_file.variables(project)):
+            if (result := last.read()) and result.store != store_digest(project):
                 last.forget()
 
     def verify(self, cluster: Cluster, progress: Progress) -> Iterable[Finding]:

@@ -260,7 +260,9 @@ def _run(
         read_only=mounts,
     )
     with scratch.open(needs) as sandbox:
-        request = json.dumps({"job": job, "has_room": bool(reserve)}, default=asdict).encode()
+        request = json.dumps(
+            {"job": job, "snapshot": stored.chosen.snapshot.id, "has_room": bool(reserve)}, default=asdict
+        ).encode()
         scratch.put(sandbox, {package.ARCHIVE: package.archive(is_compressed=False), files_worker.JOB_FILE: request})
         variables = {
             "PYTHONPATH": f"{sandbox.shared}/{package.ARCHIVE}",

@@ -216,11 +216,11 @@ def compare(repositories: Repositories, job: Compare) -> Compared:
     return comparison.result
 
 
-def read(repositories: Repositories) -> Read:
-    """Read and verify all of the newest repository's data, and keep none."""
+def read(repositories: Repositories, snapshot: str) -> Read:
+    """Read and verify all data of the repository with that snapshot, and keep none. A later one may still be empty."""
     # Without a lock, a snapshot or a prune at the same time can look like damage.
-    restic, job = repositories.newest, Check(reads_all=True)
-    if damage := maintenance.check(repositories, job) and maintenance.check(repositories, job):
+    restic, job = repositories.holding(snapshot), Check(reads_all=True)
+    if damage := maintenance.find_damage(restic, job) and maintenance.find_damage(restic, job):
         return Read(damage, 0)
     return Read("", sum(each["total_size"] for each in restic.run("stats", "--mode=raw-data").documents[-1:]))
 
@@ -231,7 +231,8 @@ def main() -> None:
         found = backend.connect(converted(json.loads(os.environ.pop(STORE_VARIABLE)), Store), writes=False)
         options = found.options if request["has_room"] else (*found.options, "--no-cache")
         opened = Repositories(Restic(replace(found, options=options), lambda _: None))
-        result = compare(opened, converted(request["job"], Compare)) if request["job"] else read(opened)
+        job = request["job"]
+        result = compare(opened, converted(job, Compare)) if job else read(opened, request["snapshot"])
     except (HaopError, OSError) as error:
         sys.exit(str(error))
     sys.stdout.write(json.dumps(asdict(result)))

@@ -6,14 +6,13 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from haop.backup.records import OffsiteDrill
-from haop.backup.store import recovery_file
 from haop.backup.store.last_drill import LastDrill, store_digest
 from haop.clients.etcd import client
 from haop.core.project import Project
 from haop.drills.history import LAST
 from haop.errors import Refused
 from haop.restore.drill import summary
-from haop.restore.drill.records import OFFSITE_PAGE, OFFSITE_REPORT, OFFSITE_REPORTS, OffsiteReport
+from haop.restore.drill.records import FRUITLESS_DOWNLOADS, OFFSITE_PAGE, OFFSITE_REPORT, OFFSITE_REPORTS, OffsiteReport
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.tolerance import tolerated
 
@@ -22,7 +21,7 @@ _IN_ETCD = timedelta(days=400)
 
 def save(project: Project, report: OffsiteReport) -> None:
     """Store a report and its page; and its verdict, if it has one, for the status and the alerts."""
-    digest = store_digest(recovery_file.variables(project))
+    digest = store_digest(project)
 
     def result(last: OffsiteDrill | None) -> OffsiteDrill:
         earlier = last.failures if last and last.store == digest else 0
@@ -40,6 +39,7 @@ def save(project: Project, report: OffsiteReport) -> None:
         _write(project, report)
     if report.verdict != "inconclusive":
         LastDrill.of(project).update(result)
+        FRUITLESS_DOWNLOADS.remove(project)
     if project.spec.hosts:
         oldest = f"{SYSTEM_CLOCK.now() - _IN_ETCD:%Y%m%d}"
         with tolerated("the other operators do not get the drill's report"):

@@ -42,6 +42,20 @@ class OffsiteReport:
     sampled_files: int | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class Downloads:
+    """A number of downloads, and when the last one began."""
+
+    count: int = 0
+    at: float = 0
+
+
+FRUITLESS_DOWNLOADS = Record(
+    "offsite-drill-downloads.json",
+    Downloads,
+    about="How often the scheduled offsite drill has begun to download since the last verdict.",
+    deleted=Deleted.WITH_DATA,
+)
 OFFSITE_REPORTS = Entry(
     "drills/offsite", about="The results of offsite drills.", kind=Kind.FOLDER, deleted=Deleted.BY_USER
 )

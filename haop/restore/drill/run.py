@@ -27,7 +27,7 @@ from haop.restore.checks import room
 from haop.restore.checks.deployment import changed_since
 from haop.restore.drill import database, files, history, production, store
 from haop.restore.drill.production import Catalog, Primary
-from haop.restore.drill.records import OPERATOR_LOCK, OffsiteReport
+from haop.restore.drill.records import FRUITLESS_DOWNLOADS, OPERATOR_LOCK, Downloads, OffsiteReport
 from haop.restore.drill.scratch import Halted, NoRoom, Scratch
 from haop.restore.drill.store import SandboxStore
 from haop.restore.machine import files as machine_files
@@ -47,7 +47,7 @@ _PROVES_LESS = "so the objects were only verified as a stream. That proves less:
 
 
 class NotUploaded(Exception):
-    """The store has no backup yet."""
+    """The store has not got its first backup and the WAL since then."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +55,7 @@ class Occasion:
     """Why a drill runs."""
 
     is_scheduled: bool = False
-    awaits_upload: bool = False  # it is the first of this store: without a backup it raises `NotUploaded`
+    awaits_upload: bool = False  # it is the first of this store: it may raise `NotUploaded`
     approved_by: str = ""
     ticket: str = ""
     reason: str = ""
@@ -69,7 +69,7 @@ def drill(cluster: Cluster, variables: Mapping[str, str], occasion: Occasion, pr
         NoPrimary: there is no production to compare with.
     """
     began = time.monotonic()
-    with _scratch(cluster, is_scheduled=occasion.is_scheduled) as scratch:
+    with _scratch(cluster, variables, is_scheduled=occasion.is_scheduled) as scratch:
         primary = Primary.find(cluster)
         steps = _Steps(scratch, variables, occasion, progress)
         report = steps.report
@@ -87,7 +87,7 @@ def drill(cluster: Cluster, variables: Mapping[str, str], occasion: Occasion, pr
 
 def verify(cluster: Cluster, variables: Mapping[str, str], progress: Progress) -> OffsiteReport:
     """Verify every object that a lost machine needs as a stream. Writes nothing, and needs no primary."""
-    with _scratch(cluster, is_scheduled=False, compares=False) as scratch:
+    with _scratch(cluster, variables, is_scheduled=False, compares=False) as scratch:
         steps = _Steps(scratch, variables, Occasion(), progress)
         try:
             with production.yielding(scratch, None, is_scheduled=False):
@@ -108,10 +108,15 @@ def docker_of(cluster: Cluster) -> Containers | None:
 
 
 @contextmanager
-def _scratch(cluster: Cluster, *, is_scheduled: bool, compares: bool = True) -> Iterator[Scratch]:
+def _scratch(
+    cluster: Cluster, variables: Mapping[str, str], *, is_scheduled: bool, compares: bool = True
+) -> Iterator[Scratch]:
     project = cluster.project
     if Offsite.name not in project.spec.sidecars:
         raise Refused("this cluster has no offsite store", hint=store_hint(project.spec))
+    if not variables:  # no verdict: the owner may have moved the file, and the store may be whole
+        path = recovery_file.path_of(project)
+        raise Refused(f"the recovery file {path} is missing, or cannot be read", hint=Hint("write it: haop up", "up"))
     if archive_with_files(project.spec.sidecars):
         task = Task.of(cluster)
         if not task and project.spec.hosts:
@@ -151,6 +156,10 @@ class _Steps:
             candidates = self._candidates(reader)
             before = primary.catalog()
             lineage, token = self._await_commit(reader, candidates, primary)
+            if self._occasion.is_scheduled:
+                FRUITLESS_DOWNLOADS.update(
+                    self._project, lambda old: Downloads(old.count + 1 if old else 1, time.time())
+                )
             found = self._read(reader, lineage)
             free, total = reader.sandbox.disk()
             with self._reporting("the database cannot be restored: "):
@@ -186,8 +195,6 @@ class _Steps:
 
     def _access(self) -> StoreAccess:
         name = recovery_file.path_of(self._project).name
-        if not self._variables:
-            raise HaopError(f"there is no recovery file {name} that can be read; haop up writes it")
         if not recovery_file.opens_same_backups(self._variables, recovery_file.variables(self._project)):
             raise HaopError(
                 f"the recovery file {name} is outdated: production writes to another store, or with another password; "
@@ -209,7 +216,9 @@ class _Steps:
 
     def _await_commit(self, reader: SandboxStore, candidates: list[Lineage], primary: Primary) -> tuple[Lineage, str]:
         """Return production's lineage, and the token of the commit if that has arrived."""
-        token, position = primary.commit()
+        token, position = primary.commit()  # first, because an idle server may not have begun its present segment
+        if self._occasion.awaits_upload and not any(map(reader.reached, candidates)):
+            raise NotUploaded
         began = time.monotonic()
         with self._progress.step("wait until a new commit is in the store"):
             lineage = reader.await_commit(candidates, primary, token, position)

@@ -7,7 +7,6 @@ import time
 
 from haop.backup.config import Offsite
 from haop.backup.records import OffsiteDrill
-from haop.backup.store import recovery_file
 from haop.backup.store.last_drill import LastDrill, store_digest
 from haop.core.cluster import Cluster
 from haop.core.project import Project, locks
@@ -15,7 +14,7 @@ from haop.core.project.identity import records_of
 from haop.core.state.records import pairing
 from haop.guard import process
 from haop.model.config.spec import ClusterSpec
-from haop.restore.drill.records import DRILL_ACCESS
+from haop.restore.drill.records import DRILL_ACCESS, FRUITLESS_DOWNLOADS, Downloads
 from haop.system import programs
 from haop.system.clock import scaled
 from haop.system.tolerance import tolerated
@@ -24,6 +23,7 @@ FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 30, 960  # it doubles while a due d
 PROGRAM = ("-P", "-m", "haop.restore.drill.scheduled")
 _LOG = logging.getLogger(__name__)
 _FIRST_RETRY_SECONDS = 3600.0
+_PROMPT_DOWNLOADS = 2  # a drill that has yielded once is repeated at once
 
 
 def every_seconds(spec: ClusterSpec) -> float:
@@ -39,8 +39,21 @@ def is_due(last: OffsiteDrill | None, store: str, every: float, now: float) -> b
     """
     if not last or last.store != store:
         return True
-    pause = min(every, _FIRST_RETRY_SECONDS * 4 ** min(last.failures - 1, 10)) if last.failures else every
-    return not 0 <= now - last.at < pause  # the clock may have been set back
+    return _has_passed(min(every, _retry_seconds(last.failures)) if last.failures else every, last.at, now)
+
+
+def may_download(fruitless: Downloads, every: float, now: float) -> bool:
+    """Return whether a drill may begin after others have yielded or were killed, and have paid for nothing. Pure."""
+    failures = fruitless.count - _PROMPT_DOWNLOADS + 1
+    return failures < 1 or _has_passed(min(every, _retry_seconds(failures)), fruitless.at, now)
+
+
+def _retry_seconds(failures: int) -> float:
+    return _FIRST_RETRY_SECONDS * 4.0 ** min(failures - 1, 10)
+
+
+def _has_passed(seconds: float, since: float, now: float) -> bool:
+    return not 0 <= now - since < seconds  # the clock may have been set back
 
 
 def is_due_for(project: Project) -> bool:
@@ -48,7 +61,10 @@ def is_due_for(project: Project) -> bool:
     stage, every = pairing.stage_of(project.records), every_seconds(project.spec)
     if not every or (stage and not stage.claims_writes) or not DRILL_ACCESS.exists(project):
         return False
-    return is_due(LastDrill.of(project).read(), store_digest(recovery_file.variables(project)), every, time.time())
+    fruitless, now = FRUITLESS_DOWNLOADS.read(project) or Downloads(), time.time()
+    return may_download(fruitless, every, now) and is_due(
+        LastDrill.of(project).read(), store_digest(project), every, now
+    )
 
 
 def supervise(cluster: Cluster, until: threading.Event) -> None:

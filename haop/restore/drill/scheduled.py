@@ -10,7 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from haop.backup.files.task import Task, versions
-from haop.backup.store import recovery_file
 from haop.backup.store.last_drill import LastDrill, store_digest
 from haop.core.cluster import Cluster
 from haop.core.project import load_for_guard
@@ -25,20 +24,23 @@ def run_if_due(cluster: Cluster) -> str | None:
     project = cluster.project
     if not schedule.is_due_for(project):
         return None
-    if task := Task.of(cluster):  # the drill would find what the next snapshot mends
-        status = task.status.read()
-        if not (
-            status.problems or (status.taken_at and versions(task.containers()).items() <= status.versions.items())
-        ):
-            return None
+    if (task := Task.of(cluster)) and awaits_snapshot(task):
+        return None
     last = LastDrill.of(project).read()
-    is_first = not last or last.store != store_digest(recovery_file.variables(project))
+    is_first = not last or last.store != store_digest(project)
     try:
         occasion = run.Occasion(is_scheduled=True, awaits_upload=is_first)
         report = run.drill(cluster, DRILL_ACCESS.read(project) or {}, occasion, NO_PROGRESS)
     except run.NotUploaded:
         return None
     return "; ".join(filter(None, (f"offsite drill: {summary.headline(report)}", report.caveat, *report.problems)))
+
+
+def awaits_snapshot(task: Task) -> bool:
+    """Return whether the drill would find what the next snapshot mends. After a failed job none may come."""
+    status = task.status.read()
+    is_current = status.selection == task.digest and versions(task.containers()).items() <= status.versions.items()
+    return not (status.problems or (status.taken_at and is_current))
 
 
 def _exit_with_input() -> None:

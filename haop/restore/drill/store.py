@@ -65,6 +65,11 @@ class SandboxStore(OffsiteStore):
     def _run(self, *arguments: str) -> str:
         return self.run(*arguments)
 
+    def reached(self, lineage: Lineage) -> Position | None:
+        """Return the end of a lineage's WAL; None until all segments before the present one have been uploaded."""
+        words = self.run("reached", lineage.name).split()
+        return Position(words[0], int(words[1])) if words else None
+
     def await_commit(
         self, candidates: Sequence[Lineage], primary: Primary, token: str, committed: Position
     ) -> Lineage | None:
@@ -73,11 +78,10 @@ class SandboxStore(OffsiteStore):
         while time.monotonic() < deadline:
             written = primary.write_again(token)
             for lineage in candidates:
-                if words := self.run("reached", lineage.name).split():
-                    reached = Position(words[0], int(words[1]))
-                    # Another cluster that writes to the store may be ahead of production.
-                    if committed < reached and (len(candidates) == 1 or reached <= written):
-                        return lineage
+                reached = self.reached(lineage)
+                # Another cluster that writes to the store may be ahead of production.
+                if reached and committed < reached and (len(candidates) == 1 or reached <= written):
+                    return lineage
             time.sleep(_POLL_SECONDS)
         return None
 

@@ -4,6 +4,7 @@ import json
 import subprocess
 import time
 from contextlib import contextmanager
+from datetime import datetime
 
 from haop.system.waiting import wait_until
 from tests.steps.protect.stack import HAOP
@@ -74,3 +75,16 @@ def largest(store, prefix, *, but=None):
     """The key of the largest object below a prefix."""
     found = (each for each in store.bucket.objects.filter(Prefix=prefix) if not (but and but in each.key))
     return max(found, key=lambda each: each.size).key
+
+
+def assert_proved(haop, name, report):
+    """Assert that status, doctor, list and the metrics have a report's date. `haop` returns a command's output."""
+    at = datetime.fromisoformat(report["at"])
+    status, doctor, listing = (json.loads(haop(each, "--json")) for each in ("status", "doctor", "list"))
+    listed = next(each for each in listing["projects"] if each["name"] == name)
+    found = [each["offsite"] for each in (status, doctor, listed)]
+    found.append(doctor["protection"].get("offsite_store") or doctor["protection"]["lost_machine"])
+    expected = ("proved", at.isoformat(timespec="seconds"))
+    assert [(each["answer"], each["proved_at"]) for each in found] == [expected] * 4, found
+    (line,) = (each for each in haop("metrics").splitlines() if each.startswith("haop_offsite_proved_timestamp"))
+    assert abs(float(line.split()[-1]) - at.timestamp()) < 1

@@ -7,8 +7,9 @@ from tests.backup.files.application import add_application, uploads, write
 from tests.backup.store import BUCKET, KEY, KEY_ID, Store
 from tests.backup.test_offsite import docker_bridge
 from tests.monitoring.receiver import Receiver
+from tests.restore.drill.support import assert_proved
 from tests.restore.machine.machines import remove
-from tests.steps.protect.stack import plain
+from tests.steps.protect.stack import HAOP, plain
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -32,6 +33,7 @@ def test_each_store_gets_a_drill_and_a_failure_is_an_alert(monkeypatch):
             assert "downloads about " in stack.haop(*adopt, f"s3://{BUCKET}/first")
             (first,) = await_drills(stack, 1)
             assert (first["verdict"], first["tables"], first["sampled_files"] > 3) == ("passed", 1, True), first
+            assert_proved(lambda *command: stack.run(*HAOP, *command, code=None).stdout, stack.project.name, first)
 
             with (stack.project / "haop.toml").open("a") as config, (stack.project / ".env").open("a") as env:
                 config.write("\n[notify]\n")
@@ -41,11 +43,17 @@ def test_each_store_gets_a_drill_and_a_failure_is_an_alert(monkeypatch):
             stack.haop("adopt", "db", "--yes", "--offsite", f"s3://{BUCKET}/second", code=None)
             second, _ = await_drills(stack, 2)
             assert (second["store"], second["verdict"]) == (f"s3://{BUCKET}/second", "missed"), second
-            wait_until(
-                lambda: any("the snapshot lacks /cache of app" in str(each) for each in receiver.messages),
-                deadline=240,
-                pause=1,
-                waiting_for="the alert",
-            )
+            assert stack.haop("status", "--json", code=3)["offsite"]["answer"] == "no"
+
+            store.bucket.objects.filter(Prefix="second/").delete()
+            stack.docker("restart", f"{stack.project.name}-offsite-1")  # it begins with a listing
+            stack.haop("backup", code=3)  # without /cache
+            for text in ("the snapshot lacks /cache of app", "objects were gone", "restic's repository was gone"):
+                wait_until(
+                    lambda text=text: text in " ".join(each["message"] for each in receiver.messages),
+                    deadline=240,
+                    pause=1,
+                    waiting_for=text,
+                )
         finally:
             remove(stack)

@@ -1,7 +1,9 @@
 """A new cluster with a store, on each runtime: the database's part of the drill."""
 
 import time
+from dataclasses import asdict
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +16,8 @@ from haop.restore.checks import room
 from haop.restore.drill import database, history, run
 from haop.restore.drill import store as drill_store
 from haop.restore.drill.production import Primary, Relation
+from haop.restore.drill.records import FRUITLESS_DOWNLOADS
+from haop.restore.drill.scratch import Halted
 from haop.system.progress import NO_PROGRESS
 from haop.system.waiting import in_background, wait_until
 from tests import support as clusters
@@ -90,6 +94,12 @@ def test_drill_says_no_until_the_store_has_a_whole_backup(shop, store, haop, mon
     assert LastDrill.of(shop.project).read().is_restored
     assert "offsite-drill-failed" not in codes(shop)
 
+    kept = (file := recovery_file.path_of(shop.project)).rename(file.with_name("moved"))
+    for command in (("drill", "restore"), ("backup", "verify")):
+        assert haop("-C", str(shop.project.root), *command, "--offsite").code == 2
+    kept.rename(file)
+    assert LastDrill.of(shop.project).read().id == passed.id
+
     with monkeypatch.context() as patch:  # as if production had a table and a database that the WAL has not
         catalog = Primary.catalog
         more = {(1, 99_999): Relation("public.ghost in template1"), (99_999, 0): Relation("the database lost")}
@@ -130,6 +140,17 @@ def test_without_room_the_drill_only_verifies_and_it_yields_to_a_failover(shop, 
         assert report.read_bytes > 2**20
     assert not LastDrill.of(shop.project).read().is_restored
 
+    first = (shop, recovery_file.stored(shop.project), run.Occasion(is_scheduled=True, awaits_upload=True), NO_PROGRESS)
+    with monkeypatch.context() as patch:
+        patch.setattr(drill_store.SandboxStore, "reached", lambda *_: None)  # earlier WAL is still being uploaded
+        with pytest.raises(run.NotUploaded):
+            run.drill(*first)
+    with monkeypatch.context() as patch:
+        patch.setattr(drill_store, "ARRIVAL_SECONDS", 0)
+        patch.setattr(database, "require_room", Mock(side_effect=Halted("a command is running")))
+        assert run.drill(*first).verdict == "inconclusive"
+    assert FRUITLESS_DOWNLOADS.read(shop.project).count == 1
+
     shop.runtime.stop("offsite")
     result = LastDrill.of(shop.project).read()
     with support.committed(shop.project.root, partial(in_maintenance, shop)) as process:
@@ -150,6 +171,9 @@ def test_schedule_runs_the_first_drill_once_the_store_has_a_backup(runtime, stor
             (report,) = wait_until(lambda: history.reports(shop.project), deadline=400, pause=3, waiting_for="a drill")
             assert (report.verdict, report.operator, report.tables) == ("passed", "the schedule", 1), report
             assert LastDrill.of(shop.project).read().id == report.id
+            root, name = str(shop.project.root), shop.project.spec.name
+            support.assert_proved(lambda *command: haop("-C", root, *command).out, name, asdict(report))
             assert drill(shop).verdict == "passed"
+            assert not FRUITLESS_DOWNLOADS.exists(shop.project)
         finally:
             clusters.destroy(shop)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from haop.backup.files.protocol import NAME, Check, Prune, Repair, Snapshot
 from haop.backup.files.worker.repositories import Repositories, forget_objects, opens
-from haop.backup.files.worker.restic import FAILED
+from haop.backup.files.worker.restic import FAILED, Restic
 from haop.errors import HaopError
 
 _SAMPLE = "256M"
@@ -52,9 +52,14 @@ def expired(snapshots: Sequence[Snapshot], since: float, moments: Sequence[float
 
 
 def check(repositories: Repositories, job: Check) -> str:
+    """Return the damage of the newest repository."""
+    return find_damage(repositories.newest, job)
+
+
+def find_damage(restic: Restic, job: Check) -> str:
     """Verify the structure, and read a sample of the data or all. Return the damage."""
     data = "--read-data" if job.reads_all else f"--read-data-subset={_SAMPLE}"
-    output = repositories.newest.run("check", data, accepted=[FAILED])
+    output = restic.run("check", data, accepted=[FAILED])
     if output.code and not any(each["num_errors"] for each in output.of_type("summary")):
         raise HaopError(output.reason)
     return next(filter(None, output.errors), output.reason).partition("\n")[0][:200] if output.code else ""
