@@ -9,11 +9,13 @@ Needs root, git's history, and Docker on this machine's kernel.
 import argparse
 import logging
 import os
+import subprocess
 import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import psycopg
@@ -71,14 +73,15 @@ def main() -> None:
 
 
 class Inbox(ThreadingHTTPServer):
-    """Receives the alerts; `messages` has the path and the text of each."""
+    """Receives the alerts; `first_at` has for each path the time of its first one."""
 
     def __init__(self) -> None:
-        messages = self.messages = list[tuple[str, str]]()
+        first_at = self.first_at = dict[str, float]()
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
-                messages.append((self.path, self.rfile.read(int(self.headers["Content-Length"])).decode()))
+                self.rfile.read(int(self.headers["Content-Length"]))
+                first_at.setdefault(self.path, time.monotonic())
                 self.send_response(204)
                 self.end_headers()
 
@@ -132,17 +135,13 @@ def verify(sides: Sequence[Stack], inbox: Inbox) -> None:
     for side in sides:
         copied = side.folder.parent / "backups" / "offsite.copied"
         wait_until(lambda file=copied: int(file.read_text()) > written, deadline=120, pause=1, waiting_for="the store")
-    inbox.messages.clear()
+    inbox.first_at.clear()
+    subprocess.run(("docker", "kill", *(f"{side.name}-db-1" for side in sides)), check=True, capture_output=True)
+    killed = time.monotonic()
     for side in sides:
-        side.run("docker", "kill", f"{side.name}-db-1")
-        begun = time.monotonic()
-        wait_until(
-            lambda name=side.name: any(path == f"/{name}" for path, _ in inbox.messages),
-            deadline=300,
-            pause=0.2,
-            waiting_for=f"the alert of {side.name}",
-        )
-        print(f"{side.name} archives, uploads, and alerts after {time.monotonic() - begun:.0f} s", flush=True)
+        path = f"/{side.name}"
+        wait_until(partial(inbox.first_at.get, path), deadline=300, pause=0.2, waiting_for=f"the alert of {side.name}")
+        print(f"{side.name} archives, uploads, and alerts after {inbox.first_at[path] - killed:.0f} s", flush=True)
 
 
 if __name__ == "__main__":
