@@ -1,0 +1,57 @@
+"""When the guard of a protected container asks Docker about it, and that an adoption keeps its schedule."""
+
+import threading
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from haop.clients.docker import changes
+from haop.core.operations import init
+from haop.core.project import CONFIG, load_folder, rendering, toml_text
+from haop.steps.adoption import plan
+from haop.steps.protect import conversion, server
+from haop.steps.protect.records import Examination
+from tests.unit.test_adoption_screens import adoption
+from tests.unit.test_inventory import CONTAINER
+
+RUNNING = {"Id": "db-id", "State": {"Status": "running", "StartedAt": "t"}, "HostConfig": {"NetworkMode": "shop"}}
+
+
+def test_docker_is_asked_after_an_event_of_the_stack_or_fifteen_seconds_or_without_events(monkeypatch):
+    clock, asked = Mock(monotonic=Mock(return_value=100)), []
+    monkeypatch.setattr(server, "time", clock)
+    monkeypatch.setattr(server, "WithUsersContainer", lambda *_: Mock(inspect=Mock(return_value=RUNNING)))
+    monkeypatch.setattr(server.client, "addresses", lambda *_: ["address"])
+    watched = server.ProtectedServer(SimpleNamespace(spec=CONTAINER), Mock())
+    watched.last_examination = lambda: Examination(of="db-id@t db-id@t address")
+
+    def examine_at(*moments):
+        for clock.monotonic.return_value in moments:
+            watched.containers.inspect.reset_mock()
+            watched.examine()
+            asked.extend([clock.monotonic()] * watched.containers.inspect.called)
+
+    def events(_until):
+        yield None
+        examine_at(101, 103, 105)
+        yield {"another container"}
+        examine_at(107, 119, 121)
+        yield {"a network", "db-id"}
+        examine_at(122, 124, 126)
+
+    monkeypatch.setattr(changes, "container_changes", events)
+    watched.follow_changes(threading.Event())
+    examine_at(127, 128)
+    assert asked == [101, 103, 119, 122, 124, 127, 128]
+
+
+@pytest.mark.parametrize("adaptive", [None, True])
+def test_adoption_keeps_the_schedule_of_a_protected_container(folder, adaptive):
+    protection = init.Protection(str(folder / "backups"))
+    files = init.with_protection(rendering.project_files(CONTAINER), protection)
+    files[CONFIG] = toml_text.with_key(files[CONFIG], "backup", "adaptive", adaptive)
+    init.write_project(folder / "shop", files, protection)
+    new = plan.project_files(plan.with_protection(adoption(), protection))
+    converted = conversion.for_cluster(load_folder(folder / "shop"), new)
+    assert toml_text.parse(converted[CONFIG])["backup"].get("adaptive") is adaptive
