@@ -3,6 +3,7 @@
 It imports neither typer nor the other commands, which would take memory for as long as the guard runs.
 """
 
+import _thread
 import gc
 import logging
 import signal
@@ -74,7 +75,8 @@ def _until_signal() -> Iterator[tuple[threading.Event, Set[int]]]:
 
     def handle(number: int, _frame: object) -> None:
         received.add(number)
-        stop.set()
+        # The interrupted code may hold the event's lock, or one of `threading`, and would never go on.
+        _thread.start_new_thread(stop.set, ())
 
     handlers = [signal.signal(number, handle) for number in _SIGNALS]
     try:
