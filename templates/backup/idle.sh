@@ -1,4 +1,4 @@
-# --- The user's own server is idle while no WAL has arrived since a check that found nothing left to do. The service then
+# --- The user's own server is idle while no WAL has arrived since a check that found nothing to do for a minute. The service then
 # starts few programs and sessions. The first byte of new WAL ends that, and so does the end of the receiver.
 
 idle=$HAOP_SECRETS/idle  # has the path of the segment that is being received
@@ -24,6 +24,13 @@ begin_idle_check() {  # sets quiet_segment
     fi
 }
 
+can_wait_a_minute() { names_can_wait "$1" "$2" 60 && has_room 2>/dev/null; }  # the primary's timeline and flushed LSN
+
+needs_no_check() {  # `health` has confirmed the archive
+    is_idle && is_recent "$repository/current" 1 && read -r _ timeline written <"$repository/current" &&
+        can_wait_a_minute "$timeline" "$written"
+}
+
 end_idle_check() {  # after is_current has succeeded
-    if [ "$quiet_segment" ] && has_recorded_names "$timeline" "$written" && has_room 2>/dev/null; then echo "$quiet_segment" >"$idle"; fi
+    if [ "$quiet_segment" ] && can_wait_a_minute "$timeline" "$written"; then echo "$quiet_segment" >"$idle"; fi
 }

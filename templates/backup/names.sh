@@ -36,18 +36,13 @@ forget_names() {  # of this timeline and later ones, whose numbers this cluster 
 }
 
 # A subshell, because arithmetic on a damaged state ends the shell; the names are then recorded.
-names_can_wait() (  # the primary's timeline and flushed LSN
+names_can_wait() (  # the primary's timeline and flushed LSN; for how many seconds
     exec 2>/dev/null
-    if has_recorded_names "$@"; then exit 0; fi  # without writes no database is asked
-    read -r _ _ _ _ due <"$lists/state" || exit 1
+    read -r _ of _ checked due <"$lists/state" || exit 1
+    # Without writes no database is asked. The LSN of a check can be ahead of the flushed one.
+    if [ "$of" = "$1" ] && [ "$(position "$2")" -le "$(position "$checked")" ]; then exit 0; fi
     left=$((due - $(date +%s)))
-    [ "$left" -gt 0 ] && [ "$left" -le "$longest_pause" ]  # with more, the clock was set back
-)
-
-# The LSN of a check can be ahead of the flushed one.
-has_recorded_names() (  # up to this timeline and flushed LSN
-    exec 2>/dev/null
-    read -r _ of _ checked _ <"$lists/state" && [ "$of" = "$1" ] && [ "$(position "$2")" -le "$(position "$checked")" ]
+    [ "$left" -gt "${3:-0}" ] && [ "$left" -le "$longest_pause" ]  # with more, the clock was set back
 )
 
 # A failure costs only names, so no caller fails with it.

@@ -246,10 +246,7 @@ repeat_tend() {  # every ten seconds; each minute while the server is idle
 tend() {
     if [ -f "$conflict" ]; then return; fi
     compare_received
-    if is_idle && is_recent "$repository/current" 1 && has_room 2>/dev/null; then  # `health` has confirmed it
-        run_schedule
-        return
-    fi
+    if needs_no_check; then run_schedule; return; fi
     begin_idle_check
     if ! is_current; then
         if ! has_room 2>/dev/null || disk_space "$repository" | awk '{ exit !($1 < $2 / 50) }'; then prune_unattended "$HAOP_KEEP"; fi  # the disk is full

@@ -1,6 +1,7 @@
 """When the backup service takes a protected container for idle, and checks less often. Runs its functions."""
 
 import os
+import time
 
 import pytest
 
@@ -47,10 +48,18 @@ def test_server_is_not_idle_while_something_is_left_to_do(folder, reason):
 def test_idle_server_is_asked_by_health_or_else_each_minute_and_keeps_its_schedule(folder):
     service = Service(folder)
     service.run("tend; tend")
-    (current := service.home / "current").touch()
+    (current := service.home / "current").write_text("0 1 0/1000100\n")
     assert (service.run("tend"), service.run("health")[0]) == (["schedule"], "asked")
     os.utime(current, (current.stat().st_mtime - 61,) * 2)
     assert service.run("tend") == ["asked", "schedule"]
+
+
+@pytest.mark.parametrize(("seconds", "is_idle"), [(40, False), (400, True)])
+def test_server_is_idle_until_a_minute_before_its_names_are_due(folder, seconds, is_idle):
+    service = Service(folder)
+    (service.home / "names" / "state").write_text(f"file 1 0/1000000 0/1000000 {time.time() + seconds:.0f}\n")
+    service.run("tend; tend")
+    assert service.is_idle() is is_idle
 
 
 def test_ticks_need_no_sleep(folder):
