@@ -157,6 +157,7 @@ class Shop:
         ((newest,),) = link.execute("SELECT max(id) FROM orders")
         link.execute(_EDIT, [newest - newest // 100])
         link.execute(_INSERT, [newest // 100])
+        link.execute("CHECKPOINT")  # a real day has many, and a standby's backup needs the WAL from the last one
         self.ledger[day + _NOON + timedelta(hours=1)] = link.execute(_DIGEST).fetchone()
         self._date_new_files(day + _NOON)
 
