@@ -10,9 +10,10 @@ from haop.cli.restore.consent import ask, leaving_the_file
 from haop.core.cluster import Cluster
 from haop.errors import Refused
 from haop.model.text import one_line
-from haop.restore.outcome import Remark, Verdict
+from haop.restore.outcome import Check, Remark, Verdict
 from haop.restore.preflight import Preflight
 from haop.restore.rows import finish
+from haop.restore.rows.changes import Action
 from haop.restore.rows.file import FOREIGN_KEYS_ONLY, Undo
 from haop.restore.rows.prepare import Prepared
 from haop.restore.rows.work import Work
@@ -79,6 +80,9 @@ def conclude(
             done = finish.run(cluster, work.database, undo, checks, terminal, skips_conflicts=True)
     if on_done:
         on_done(undo)
+    has_returned = any(each.has(Action.RETURN) for each in undo.changes)
+    if has_returned and not any(each.check is Check.SNAPSHOT for each in checks.remarks):  # that has the command
+        checks.note("files that the application has deleted with the rows, such as uploads, do not return")
     checks.note(f"the schema {undo.schema} has what the undo has removed, overwritten or skipped")
     drop = None if checks.is_amiss else f"when you no longer need those rows: DROP SCHEMA {undo.schema} CASCADE;"
     show(screen.result(checks.outcome(done.counts, drop)), as_json)

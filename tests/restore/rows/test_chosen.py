@@ -161,6 +161,19 @@ def test_overwritten_later_work_is_no_success(shop):
     screen = restore(shop, "address", "id < 6", "--before", mistake, code=3)
     assert "may be later work, in these rows: 2 of public.address (id = 4; id = 5)" in screen
 
+    target = now(shop)
+    in_turn(shop, "UPDATE rental SET customer = 1 WHERE id = 1", "UPDATE rental SET customer = 2 WHERE id = 1")
+    assert "their old values again" in restore(shop, "rental", "id = 1", "--to-time", target, code=3)
+
+
+@newest
+def test_a_row_that_was_deleted_just_after_its_parent_had_let_it_go_stays_away(shop):
+    shop.write(FEEDS)
+    target = now(shop)
+    in_turn(shop, "DELETE FROM entries WHERE id = 2", "DELETE FROM shares WHERE id = 1")
+    assert "stay away: 1 of public.shares" in restore(shop, "entries", "id = 2", "--to-time", target, code=3)
+    assert shop.rows("shares") == [["(2,3,)"]]
+
 
 @newest
 def test_a_row_that_has_moved_to_another_partition_is_not_doubled(shop):
@@ -174,13 +187,25 @@ def test_a_row_that_has_moved_to_another_partition_is_not_doubled(shop):
 @newest
 def test_a_counter_that_the_delete_has_lowered_is_offered_and_a_lost_large_object_named(shop):
     shop.write("""
-        CREATE TABLE forums (id int PRIMARY KEY, posts int);
+        CREATE TABLE forums (id int PRIMARY KEY, posts int, title text, visits int DEFAULT 0);
         CREATE TABLE posts (id int PRIMARY KEY, forum int REFERENCES forums, picture oid);
         INSERT INTO forums VALUES (1, 2); INSERT INTO posts VALUES (1, 1, NULL), (2, 1, lo_from_bytea(70002, 'x'))""")
     expected = shop.rows("forums", "posts")
     shop.write("DELETE FROM posts WHERE id = 1; UPDATE forums SET posts = posts - 1")
     follow(shop, "restore", "rows", "posts", "--where", "id = 1", code=3)
     assert shop.rows("forums", "posts") == expected
+
+    target = now(shop)
+    in_turn(
+        shop,
+        "UPDATE forums SET title = 'before'",
+        "DELETE FROM posts WHERE id = 1; UPDATE forums SET posts = posts - 1, visits = visits - 1",
+        "UPDATE forums SET title = 'after', visits = visits + 1",
+    )
+    screen = restore(shop, "posts", "id = 1", "--to-time", target, "--with-nearby-deletes", code=3)
+    assert "the columns visits keep their values" in screen
+    assert "files that the application has deleted with the rows" in screen
+    assert shop.rows("forums", "posts") == [["(1,2,after,0)"], expected[1]]
 
     target = now(shop)
     shop.write("DELETE FROM posts WHERE id = 2; SELECT lo_unlink(70002)")

@@ -106,6 +106,7 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
         beside = "for the rows as they were: " + work.table_restore({each.shape.then.root_name for each in rows})
         history = "to see their commits: " + context.history
         is_of_dropped = bool(rows[0].shape.unwritten)  # since the drop, the application has gone on deleting
+        staying = ", ".join(sorted(selection.staying))
         # A migration that fills the new column looks like the application's writes.
         may_be_filled = not selection.entries or any(state.fate(each).is_lost for each in state.matches)
         verdict, message, hint = {
@@ -126,13 +127,19 @@ def of_rows(context: Context, selection: Selection, pairs: Pairs, dropped: Colle
             ),
             Doubt.WRITTEN_SINCE: (
                 Verdict.MISSING,
-                "rows that both the nearby commits and others have changed stay as they are, counters too",
-                beside,
+                f"the columns {staying} keep their values, as other commits than the nearby ones may have changed them",
+                "to see a column's earlier value, or to take it back: "
+                + work.command("restore", "rows", "TABLE", "--where", "CONDITION", "--column", "NAME", *work.target),
             ),
             Doubt.KEPT: (
                 Verdict.UNKNOWN if may_be_filled else Verdict.NOTE,
                 "values that the column has got since it was added again stay",
                 beside,
+            ),
+            Doubt.OLD_VALUES: (
+                Verdict.UNKNOWN,
+                "rows were written since and have their old values again, which for a counter is no proof of an undo",
+                history,
             ),
             Doubt.LATER_WORK: (
                 Verdict.NOTE if state.question.columns else Verdict.UNKNOWN,

@@ -23,7 +23,7 @@ from haop.restore.checks import deployment, room, snapshot
 from haop.restore.outcome import Check, Remark
 from haop.restore.preflight import Preflight
 from haop.restore.request import Consent, RowsRequest
-from haop.restore.rows.chosen import nearby, pairs, remarks, runs
+from haop.restore.rows.chosen import nearby, pairs, remarks, runs, steps
 from haop.restore.rows.chosen.journal import END
 from haop.restore.rows.chosen.question import Question, ask
 from haop.restore.rows.chosen.remarks import Offer
@@ -92,11 +92,11 @@ class Planner:
         if consent.nearby_deletes and found.commits:
             state = self._with_nearby(state, found)
             beside = replace(found, commits=[each for each in found.commits if each <= state.position])
-        dropped = pairs.dropped_columns(state)
+        commits = {*found.commits, *(each.lsn for each in own)}
+        shared, dropped = steps.find(state, commits, self.search.before), pairs.dropped_columns(state)
         with session(self._cluster, self._endpoint, self.question.database) as link:
             live = pairs.read(link, state, dropped)
-        commits = {*found.commits, *(each.lsn for each in own)}
-        selection = select(state, live, consent, commits)
+        selection = select(state, live, consent, commits, shared)
         context = remarks.Context(state, self._work(state, selection), self._request, consent)
         offers = [*remarks.offers(context, selection, mistake, beside)]
         doubts = [*remarks.of_rows(context, selection, live, dropped), *remarks.of_nearby(context, found)]

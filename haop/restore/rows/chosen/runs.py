@@ -46,6 +46,7 @@ class Family:
 def family(state: State, row: Version, others: Collection[Version]) -> Family:
     """Return the dependents of a row at any depth. The `others` have families of their own."""
     deleted, released, parents = dict[Version, Write | None](), dict[Reference, Write | None](), [row]
+    last, survivors = state.fate(row).deletion, set[Version]()  # those had outlived the row, as by ON DELETE SET NULL
     while parents:
         end = state.fate(parent := parents.pop()).deletion
         for reference in state.children.get(parent, ()):
@@ -55,8 +56,12 @@ def family(state: State, row: Version, others: Collection[Version]) -> Family:
             if fate.may_be_gone and child != row and child not in others and child not in deleted:
                 deleted[child] = fate.deletion
                 parents.append(child)
-    end, writes = state.fate(row).deletion, filter(None, [*deleted.values(), *released.values()])
-    return Family(deleted, released, {*chained(writes, {end})} if end else set())
+                is_later = last and fate.deletion and fate.deletion.lsn > last.lsn
+                if is_later and (len(fate.writes) > 1 or parent in survivors):
+                    survivors.add(child)
+    writes = [write for child, write in deleted.items() if child not in survivors]
+    writes += [write for reference, write in released.items() if reference.parent not in survivors]
+    return Family(deleted, released, {*chained(filter(None, writes), {last})} if last else set())
 
 
 def writes_of(state: State) -> set[Write]:

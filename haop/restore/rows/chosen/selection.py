@@ -1,7 +1,7 @@
 """Decides which rows return, which columns go back, and what stays away. Pure."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -10,6 +10,7 @@ from haop.restore.rows.chosen import primary, runs
 from haop.restore.rows.chosen.journal import Version, Write
 from haop.restore.rows.chosen.pairs import Pair, Pairs
 from haop.restore.rows.chosen.state import Reference, State
+from haop.restore.rows.chosen.steps import Step, is_shared
 
 
 class Doubt(Enum):
@@ -18,8 +19,9 @@ class Doubt(Enum):
     DELETED = auto()  # --column brings no row back
     OTHER_KEY = auto()  # the row lives, but no longer has its key
     UNFOLLOWED = auto()  # a live row has the key and other values, and the WAL does not say that it is the same row
-    WRITTEN_SINCE = auto()  # a nearby commit has changed the row, and so has another one
+    WRITTEN_SINCE = auto()  # a nearby commit has changed a column, and so has another one
     KEPT = auto()  # a column that was dropped has got a value since
+    OLD_VALUES = auto()  # later work has given the row its earlier values again
     LATER_WORK = auto()  # the row was changed by several commits, or later than other matching rows
 
 
@@ -39,17 +41,20 @@ class Selection:
     others: dict[Version, Entry] = field(default_factory=dict)  # dependents that went at another time, without consent
     parents: dict[Version, Entry] = field(default_factory=dict)  # missing ones, without consent
     doubts: dict[Doubt, list[Pair]] = field(default_factory=lambda: defaultdict(list))
+    staying: set[str] = field(default_factory=set)  # the columns of WRITTEN_SINCE
     unusable: Counter[int] = field(default_factory=Counter)  # rows by file; see `Pairs.unusable`
 
 
-def select(state: State, pairs: Pairs, consent: Consent, nearby: Collection[int]) -> Selection:
+def select(
+    state: State, pairs: Pairs, consent: Consent, nearby: Collection[int], steps: Mapping[Version, Sequence[Step]]
+) -> Selection:
     """Return what becomes of a state's rows. `nearby` are the commits that have written its further rows."""
     selector = _Selector(state, pairs, consent)
     matches = {*state.matches}
     gone = [row for row in state.matches if selector.add_match(row)]
     selector.add_later_work(gone)
     for row in state.further:
-        selector.add_further(row, nearby)
+        selector.add_further(row, nearby, steps.get(row))
     for row in gone:
         selector.add_family(runs.family(state, row, matches))
     selector.add_parents()
@@ -92,6 +97,8 @@ class _Selector:
                 doubts[Doubt.UNFOLLOWED].append(pair)
             elif not {*places} <= unwritten.keys():
                 self._changed.append(row)
+        elif not (columns or kept) and pair.commits == len(fate.writes) > 1 and not fate.deletion:
+            doubts[Doubt.OLD_VALUES].append(pair)
 
     def add_later_work(self, returning: Collection[Version]) -> None:
         """Note the changed rows that may lose more than the mistake, which is taken to be the first run of writes."""
@@ -102,17 +109,25 @@ class _Selector:
             if entries[row].pair.commits > 1 or not first.issuperset(fate(row).writes[-1:]):
                 self.result.doubts[Doubt.LATER_WORK].append(entries[row].pair)
 
-    def add_further(self, row: Version, commits: Collection[int]) -> None:
+    def add_further(self, row: Version, commits: Collection[int], steps: Sequence[Step] | None) -> None:
         fate = self._state.fate(row)
         if not (pair := self._pair(row)):
             return
         if fate.deletion and fate.deletion.lsn in commits:
             self._add_return(row, self.result.entries)
-        elif not fate.deletion and (places := pair.differences()):
-            if fate.is_lost or any(each.lsn not in commits for each in fate.writes):
-                self.result.doubts[Doubt.WRITTEN_SINCE].append(pair)
-            else:
+        elif not (fate.deletion or pair.live):
+            self.result.doubts[Doubt.OTHER_KEY].append(pair)
+        elif pair.live and not fate.deletion:
+            places, staying = pair.differences(), list[int]()
+            if steps:
+                places, staying = _own_places(pair, pair.live, steps)
+            elif fate.is_lost or is_shared(self._state, row, commits):
+                places, staying = [], places
+            if places:
                 self.result.entries[row] = _change(pair, places)
+            if staying:
+                self.result.doubts[Doubt.WRITTEN_SINCE].append(pair)
+                self.result.staying |= {pair.shape.then.columns[at].name for at in staying}
 
     def add_family(self, family: runs.Family) -> None:
         entries, run = self.result.entries, {each.lsn for each in family.run}
@@ -196,6 +211,17 @@ class _Selector:
         group[row] = Entry(
             pair, [values.get(at, value) if value == pair.old[at] else value for at, value in enumerate(after)]
         )
+
+
+def _own_places(pair: Pair, live: Sequence[bytes], steps: Sequence[Step]) -> tuple[list[int], list[int]]:
+    """Return the places that only these steps have changed, and those that other commits have changed as well."""
+    own, shared = list[int](), list[int]()
+    for at in (at for at in pair.shape.writable if any(each.before[at] != each.after[at] for each in steps)):
+        if [pair.old[at], *(each.after[at] for each in steps)] != [*(each.before[at] for each in steps), live[at]]:
+            shared.append(at)
+        elif live[at] != pair.old[at]:
+            own.append(at)
+    return own, shared
 
 
 def _change(pair: Pair, places: Collection[int]) -> Entry:
