@@ -109,6 +109,8 @@ def test_rewound_commits_are_kept_and_reported_until_any_operator_acknowledges(h
     (wal,) = kept(haop, shop)
     assert f".haop/salvage/{wal['name']}" in message
     assert any((shop.project.dot_haop / "salvage" / wal["name"]).glob("0*"))
+    (message,) = lost(shop)
+    assert message.endswith(f".haop/salvage/{wal['name']}"), "this operator has fetched the WAL"
     assert command(haop, shop, "down").code == 0
     assert lost(shop) == [message]
     assert_outcome(command(haop, shop, "up"), shop, {"commits-lost"})
