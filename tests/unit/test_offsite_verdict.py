@@ -7,6 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from haop.backup import limits
+from haop.backup.files import findings as file_findings
+from haop.backup.files.records import Status
 from haop.backup.records import OffsiteDrill
 from haop.backup.repository import parse_health
 from haop.backup.store import findings
@@ -21,6 +23,7 @@ FIRST = "19700101T000100Z"
 LOCAL = f"current 9990 1 0/200;restorable {FIRST}"
 STORED = f"{LOCAL};copied 9950;elsewhere {FIRST}"
 PASSED = OffsiteDrill(id="1", at=9000, store="present", is_restored=True)
+ACKNOWLEDGED = tuple(file_findings.assess(Status(taken_at=1, names_loss=True), 3600, 1, is_local=True))
 
 
 def report(text):
@@ -82,6 +85,7 @@ def test_without_such_a_restore_it_is_not_yet_proved(drill, why):
         ({"is_recovery_file_outdated": True}, "recovery file"),
         ({"has_files": True}, "first snapshot"),
         ({"has_files": True, "files_at": NOW, "findings": [finding("file-backup-damaged")]}, "file-backup-damaged"),
+        ({"has_files": True, "files_at": NOW, "findings": ACKNOWLEDGED}, "while a mount was emptied"),
         ({"drill": replace(PASSED, problems=("a table is missing",))}, "a table is missing"),
     ],
 )

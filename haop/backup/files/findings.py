@@ -55,6 +55,13 @@ def assess(status: Status, interval: float, now: float, *, is_local: bool) -> It
             message=f"the application's files have not been backed up {age}",
             hint=Hint(f"{where}haop up; then: haop backup", "up"),
         )
+    elif status.names_loss and not status.emptied:  # until the snapshot that `haop acknowledge` has made due
+        yield Finding(
+            code="file-backup-old",
+            severity=Severity.INFO,
+            message="the newest snapshot of the application's files was taken while a mount was emptied",
+            hint=f"{where}haop backup",
+        )
     if status.damage:
         yield Finding(
             code="file-backup-damaged",

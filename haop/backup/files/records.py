@@ -57,6 +57,7 @@ class Status:
     filled: tuple[str, ...] = ()  # of 0.5.0, in place of `contents`: the names of the mounts that had many files
     contents: tuple[Contents, ...] = ()  # of the newest snapshot
     emptied: tuple[Contents, ...] = ()  # what mounts had before they were emptied; until `haop acknowledge`
+    names_loss: bool = False  # the newest snapshot lacks their files, and a restore of it says so
     is_paused: bool = False  # the database was last seen with other data than its backups
     new_mounts: tuple[str, ...] = ()
     problems: Mapping[str, str] = field(default_factory=dict)  # by the kind of job

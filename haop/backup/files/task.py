@@ -172,6 +172,7 @@ class Task:
                 filled=(),
                 contents=tuple(replace(each, at=ended) for each in taken.contents),
                 emptied=tuple(dict.fromkeys((*status.emptied, *taken.emptied))),
+                names_loss=bool(taken.lacking),
                 sqlite_files=taken.sqlite_files,
                 refuses_deletion=taken.refuses_deletion,
             )

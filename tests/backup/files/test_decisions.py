@@ -101,6 +101,7 @@ FRESH = Status(taken_at=NOW - 60, checked_at=NOW, pruned_at=NOW, selection="moun
         ({"taken_at": NOW - DAY, "resumed_at": NOW}, "snapshot", ""),
         ({"taken_at": NOW + DAY}, "snapshot", ""),
         ({"versions": {"app": "0"}}, "snapshot", ""),
+        ({"versions": {}, "names_loss": True}, "snapshot", "old"),  # after `haop acknowledge`
         ({"selection": "fewer"}, "snapshot", ""),
         ({"pruned_at": NOW - DAY, "checked_at": NOW - 7 * DAY}, "prune test", ""),
         ({"taken_at": NOW - HOUR, "problems": {"snapshot": "why"}, "attempted_at": NOW}, "", "failed"),
