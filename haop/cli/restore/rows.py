@@ -21,6 +21,7 @@ from haop.restore.preflight import Preflight
 from haop.restore.request import RowsRequest
 from haop.restore.rows.chosen import history, restore, samples
 from haop.restore.rows.chosen.question import readable
+from haop.restore.rows.chosen.remarks import without_parents
 from haop.restore.rows.chosen.restore import Plan, Planner
 from haop.restore.sql_file import folder_option
 
@@ -49,6 +50,9 @@ def rows(ctx: typer.Context, request: RowsRequest, *, yes: bool, as_json: bool) 
             checks.note(f"nothing was changed: {nothing}")
             show(screen.result(checks.outcome([])), as_json)
         return
+    if plan.selection.parents and request.applies and yes and not request.skips_conflicts:
+        warn_of((each.remark for each in plan.offers), checks, terminal)
+        raise without_parents(plan.offers)
     checks.note(f"the rows are those of {plan.moment}")
     prepared = restore.execute(cluster, plan, live, terminal)
     warn_of(remarks, checks, terminal)

@@ -223,6 +223,7 @@ def test_a_customer_returns_after_a_migration_and_a_missing_parent_needs_consent
 
     refusal = restore(books, "customer", "id = 7", "--to-time", target, code=2)
     assert "parents that were deleted, and stay away: 1 of public.address (id = 7)" in refusal
+    assert refusal.endswith("repeat this command with --with-parents")
     assert books.rows(*OF_RENTALS) == lost
     restore(books, "customer", "id = 7", "--to-time", target, "--with-parents")
     assert books.sql("SELECT DISTINCT kind FROM public.rental") == [("new",)]
@@ -308,21 +309,21 @@ def test_an_overwritten_row_is_found_among_similar_commits(shop):
     shop.write(RENTALS)
     take_backup(shop.cluster)
     expected = shop.sql("SELECT * FROM public.address WHERE id = 5")
-    commits = [shop.commit(f"UPDATE address SET street = 'moved' WHERE id = {n}") for n in (4, 5, 6)]
+    commits = [shop.commit(f"UPDATE address SET street = '007' WHERE id = {n}") for n in (4, 5, 6)]
 
     listed = shop.haop("backup", "changes", "--table", "address", "--where", "id = 5")
     assert {*re.findall(r"\b[0-9A-F]+/[0-9A-F]{6,}", listed)} == {commits[1]}
-    assert "street: was 'street 5', is 'moved'" in restore(shop, "address", "id = 5")
+    assert "street: was 'street 5', is '007'" in restore(shop, "address", "id = 5")
     assert "nothing was changed" in restore(shop, "address", "id = 5")
     assert shop.sql("SELECT * FROM public.address WHERE id = 5") == expected
 
     shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
     assert "has left street the same" in restore(shop, "address", "id = 4", "--column", "street", code=2)
     screen = restore(shop, "address", "id = 4", "--column", "street", "--before", commits[0], "--sql-only")
-    assert shop.sql("SELECT street FROM public.address WHERE id = 4") == [("moved",)]
+    assert shop.sql("SELECT street FROM public.address WHERE id = 4") == [("007",)]
     shop.haop(*shlex.split(screen.rpartition(" haop ")[2]))
     rows = shop.sql("SELECT street, phone FROM public.address WHERE id IN (4, 6) ORDER BY id")
-    assert rows == [("street 4", "later"), ("moved", "phone 6")]
+    assert rows == [("street 4", "later"), ("007", "phone 6")]
 
     shop.write("UPDATE address SET street = 'wrong' WHERE id = 8")
     shop.sql("VACUUM FULL public.address")

@@ -238,6 +238,15 @@ def of_target(context: Context, own: Collection[Write]) -> Iterator[Remark]:
         yield Remark(Verdict.UNKNOWN, message, "repeat it without the target: " + context.command())
 
 
+def without_parents(offered: Sequence[Offer]) -> Refused:
+    """Return the error for rows whose parents stay away. An undo would take that for a conflict with later work."""
+    options = " ".join(dict.fromkeys(_OPTIONS[each.consent] for each in offered))
+    return Refused(
+        "the rows cannot return without their parents, so nothing was changed",
+        hint=f"to bring back all that is listed above, repeat this command with {options}",
+    )
+
+
 def refuse_unchanged(context: Context, mistake: Mistake, remarks: Sequence[Remark]) -> None:
     """Refuse a moment that haop has found, if it has nothing to take back and no remark says why."""
     if all(each.verdict is Verdict.NOTE for each in remarks) and mistake.last.kind is Kind.UPDATED:

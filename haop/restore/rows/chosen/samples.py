@@ -7,10 +7,12 @@ from haop.model.text import one_line, shortened
 from haop.restore.rows.chosen import primary
 from haop.restore.rows.chosen.pairs import Pair
 from haop.restore.rows.chosen.selection import Entry
+from haop.restore.rows.migration import EarlierColumn, without_modifier
 
 _ROWS = 3
 _COLUMNS = 4  # of a row that returns
 _CHARACTERS = 40
+_NUMBERS = {"smallint", "integer", "bigint", "numeric", "real", "double precision", "oid"}
 
 
 def keys(pairs: Iterable[Pair]) -> str:
@@ -52,7 +54,8 @@ def _row(entry: Entry) -> Iterator[str]:
     yield f"{_key(pair)}: another row has this key, which is a conflict" if _is_taken(entry) else f"{_key(pair)}:"
     after = entry.after or pair.live
     for place in (each for each in shape.writable if pair.old[each] != after[each]):
-        yield f"  {shape.then.columns[place].name}: was {_value(pair.old[place])}, is {_value(pair.live[place])}"
+        column = shape.then.columns[place]
+        yield f"  {column.name}: was {_value(column, pair.old[place])}, is {_value(column, pair.live[place])}"
 
 
 def _key(pair: Pair) -> str:
@@ -60,10 +63,12 @@ def _key(pair: Pair) -> str:
 
 
 def _values(pair: Pair, places: Sequence[int]) -> str:
-    return ", ".join(f"{pair.shape.then.columns[place].name} = {_value(pair.old[place])}" for place in places)
+    columns = pair.shape.then.columns
+    return ", ".join(f"{columns[place].name} = {_value(columns[place], pair.old[place])}" for place in places)
 
 
-def _value(value: bytes) -> str:
+def _value(column: EarlierColumn, value: bytes) -> str:
     if (text := primary.text(value[: 8 * _CHARACTERS])) is None:
         return "NULL"
-    return text if text.isdigit() and len(text) < _CHARACTERS else f"'{shortened(text, _CHARACTERS)}'"
+    text = shortened(text, _CHARACTERS)
+    return text if without_modifier(column.type) in _NUMBERS else f"'{text}'"
