@@ -27,8 +27,8 @@ _TABLES = """
     ALTER TABLE payments ADD PRIMARY KEY (id), ADD FOREIGN KEY (customer) REFERENCES customers,
         ADD FOREIGN KEY (purchase) REFERENCES orders;
     CREATE INDEX ON orders (customer); CREATE INDEX ON payments (customer); CREATE INDEX ON payments (purchase)"""
-_CHECKSUM = " UNION ALL ".join(
-    f"SELECT sum(hashtext(whole::text)) FROM {name} AS whole" for name in ("customers", "orders", "payments")
+_CHECKSUM = "SELECT " + ", ".join(
+    f"(SELECT sum(hashtext(whole::text)) FROM {name} AS whole)" for name in ("customers", "orders", "payments")
 )
 _WAL = "SELECT pg_current_wal_insert_lsn() - '0/0', pg_database_size(current_database())"
 _ROUNDS = 3

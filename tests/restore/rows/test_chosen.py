@@ -386,5 +386,5 @@ def test_the_condition_runs_only_on_the_copy_and_without_a_superusers_rights(sho
         "id = 3 -- \\q '": "has no row of public.orders",
     }.items():
         assert reason in restore(shop, "orders", condition, "--to-time", target, code=2)
-    assert "has no table public.order" in restore(shop, "order", "true", code=2)
+    assert restore(shop, "order", "true", code=2).endswith("haop restore table public.order --database shop")
     assert shop.rows("orders") == [[]]

@@ -51,7 +51,7 @@ def ask(link: BoundedConnection, database: str, table: str, condition: str, colu
     require_name(condition)
     shown = format_table_name(name)
     if not (found := link.execute(query("restore/rows/chosen/table"), name).fetchone()):
-        command = Hint(shlex.join(["haop", "restore", "table", shown]), "restore")
+        command = Hint(shlex.join(["haop", "restore", "table", shown, "--database", database]), "restore")
         hint = "check the spelling, the case and the schema; if it was dropped: " + command
         raise Refused(f"the database {database} has no table {shown}", hint=hint)
     oid, kind, database_oid, has_lost_a_column, files, connected = found
