@@ -11,7 +11,7 @@ from tests.journeys.losses import trial
 from tests.journeys.losses.histories import named
 from tests.releases.versions import CURRENT, released
 
-MATRIX_SEED = "1"
+MATRIX_SEED = "305"
 CHOSEN = os.environ.get("HAOP_LOSSES", "6-17")
 
 pytestmark = pytest.mark.timeout(1800)
