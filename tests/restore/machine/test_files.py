@@ -18,7 +18,8 @@ def lost():
         fill(uploads(stack))
         stack.haop("adopt", "db", "--backup-files", "--yes")
         stack.bucket.objects.filter(Prefix="shop/haop-files/keys/").delete()  # so a later repository gets the snapshots
-        assert "the key of restic's repository was gone" in " ".join(stack.haop("backup").split())
+        stack.haop("backup")
+        assert "the key of restic's repository was gone" in str(stack.haop("status", "--json", code=None)["findings"])
         write(uploads(stack) / "early.png", "early")
         stack.write()
         stack.before_deployment = stack.sql("SELECT pg_current_wal_insert_lsn()")
