@@ -34,7 +34,8 @@ def report(found: OffsiteReport, page: Path) -> Result:
 
 def verified(found: OffsiteReport) -> Result:
     if found.problems:
-        return Result([styled(Text(one_line(each)), "red") for each in found.problems], exit_code=3)
+        problems = [styled(Text(one_line(each)), "red") for each in found.problems]
+        return Result([*problems, "for missing or damaged backups and files: haop backup --full"], exit_code=3)
     content = f"backup {found.backup}{', the files' if found.snapshot_age_seconds is not None else ''} and the WAL"
     return Result(
         [

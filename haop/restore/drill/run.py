@@ -3,7 +3,7 @@
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, cast
 
 from haop.backup import repository
@@ -15,6 +15,7 @@ from haop.backup.files.task import Task
 from haop.backup.repository import Lineage
 from haop.backup.store import recovery_file
 from haop.backup.store.access import STORE, StoreAccess
+from haop.backup.store.last_drill import LastDrill
 from haop.backup.store_hint import store_hint
 from haop.clients.docker.containers import Containers
 from haop.clients.postgres.connection import Unanswered
@@ -37,12 +38,14 @@ from haop.restore.machine.stored import StoredProject
 from haop.restore.request import Source
 from haop.system.clock import SYSTEM_CLOCK
 from haop.system.progress import Progress
+from haop.system.tolerance import tolerated
 
 if TYPE_CHECKING:
     from haop.system.dialogue import Operator
 
 _CACHE_BYTES = 2**30  # for restic's cache, which has no content of any file
 _DEPLOYMENT_SECONDS = 300
+_LONGEST_PROBLEM = 1000  # rclone names the cause last, after a long URL
 _PROVES_LESS = "so the objects were only verified as a stream. That proves less: nothing was restored"
 
 
@@ -86,7 +89,7 @@ def drill(cluster: Cluster, variables: Mapping[str, str], occasion: Occasion, pr
 
 
 def verify(cluster: Cluster, variables: Mapping[str, str], progress: Progress) -> OffsiteReport:
-    """Verify every object that a lost machine needs as a stream. Writes nothing, and needs no primary."""
+    """Verify every object that a lost machine needs as a stream, without a primary. Stores a failure, or its end."""
     with _scratch(cluster, variables, is_scheduled=False, compares=False) as scratch:
         steps = _Steps(scratch, variables, Occasion(), progress)
         try:
@@ -94,7 +97,14 @@ def verify(cluster: Cluster, variables: Mapping[str, str], progress: Progress) -
                 steps.verify()
         except Halted as error:
             raise Refused(f"the store was not verified: {error}", hint="repeat the command afterwards") from None
-    return steps.report
+    report, last_drill = steps.report, LastDrill.of(cluster.project)
+    with tolerated("the status does not get the result of the verification", HaopError, OSError):
+        if report.problems:
+            report.verdict = "missed"
+            history.save(cluster.project, report)
+        elif (last := last_drill.read()) and last.problems and not last.is_restored:
+            last_drill.forget()
+    return report
 
 
 def docker_of(cluster: Cluster) -> Containers | None:
@@ -191,7 +201,7 @@ class _Steps:
             raise
         except HaopError as error:
             self._scratch.check()
-            self.report.problems += (prefix + shortened(one_line(error.message)),)
+            self.report.problems += (prefix + shortened(one_line(error.message), _LONGEST_PROBLEM),)
 
     def _access(self) -> StoreAccess:
         name = recovery_file.path_of(self._project).name
@@ -299,7 +309,8 @@ class _Steps:
         report, began = self.report, time.monotonic()
         with self._progress.step("read the application's files"):
             read = files.read(self._scratch, chosen, reserve)
-        if read.damage:
+        if read.damage:  # only then does `haop backup --full` repair them
+            StatusStore.of(self._project).update(lambda status: replace(status, damage=read.damage))
             raise HaopError(f"their snapshots are damaged: {read.damage}")
         read_at = time.monotonic()
         if task:

@@ -123,8 +123,12 @@ def test_verification_leaves_the_store_as_it_was_and_finds_removed_objects(stack
 
             with support.without(store, [support.largest(store, "shop/haop-files/data/")]):
                 assert "the files cannot be restored" in stack.haop("backup", "verify", "--offsite", code=3)
+            assert {"offsite-drill-failed", "file-backup-damaged"} <= {*stack.problems(3)}
+            stack.haop("backup", "verify", "--offsite")
+            assert "offsite-drill-failed" not in stack.problems(3)
         finally:
             upload(stack)
+    stack.haop("backup", "verify")  # it ends the report of damage
 
 
 def test_outdated_recovery_file_fails_and_the_status_says_so(stack):
