@@ -127,7 +127,8 @@ def test_old_copy_that_has_removed_the_archived_wal_is_not_archived_after_its_re
         project.record(action, outcome, at=SYSTEM_CLOCK.now(), detail=detail)
     EXAMINATION.path(project).write_bytes(bytes(100))
     docker, address = MagicMock(), Endpoint("127.0.0.1", 5432)
-    docker.inspect.return_value = {"Id": "1", "State": {"Status": "running", "StartedAt": "1"}, "Config": {}}
+    state = {"Status": "running", "StartedAt": "1"}
+    docker.inspect.return_value = {"Id": "1", "State": state, "Config": {}, "HostConfig": {"NetworkMode": "shop"}}
     monkeypatch.setattr(server, "WithUsersContainer", lambda *_: docker)
     monkeypatch.setattr(client, "addresses", lambda *_: [address.host])
     monkeypatch.setattr(client, "routes", lambda *_, **__: (address, address))
