@@ -96,6 +96,12 @@ def test_no_has_its_reason_and_outweighs_an_earlier_proof(changes, why):
     assert found.next_step
 
 
+def test_cause_of_a_failed_drill_comes_before_the_drill():
+    failed, cause = finding("offsite-drill-failed", "offsite"), finding("file-backup-failed")
+    assert verdict(findings=[failed, cause], has_files=True, files_at=NOW).why == "file-backup-failed"
+    assert verdict(findings=[failed], has_files=True, files_at=NOW).why == "offsite-drill-failed"
+
+
 @pytest.mark.parametrize(
     ("text", "written", "seconds"),
     [

@@ -20,6 +20,7 @@ Obstacle: TypeAlias = tuple[str, str]  # why not, and the next step
 
 _DRILL = Hint("haop drill restore --offsite", "drill")
 _CLOCK_MARGIN = timedelta(minutes=1)  # the backup service's host may be ahead of this machine
+_DRILL_FAILED = "offsite-drill-failed"
 _ONLY_LOCAL = ("backup-disk", "backup-anew")
 _OF_FILES = ("file-backup-damaged", "file-backup-failed", "file-backup-old", "file-backup-new-mount")
 
@@ -67,7 +68,8 @@ def obstacles_of_files(findings: Sequence[Finding], files_at: datetime | None) -
 
 
 def _obstacles(evidence: Evidence, now: datetime) -> Iterator[Obstacle]:
-    problems = [each for each in evidence.findings if each.severity is not Severity.INFO]
+    """A failed drill comes last: until its cause is corrected, another drill fails too."""
+    problems = [each for each in evidence.findings if each.severity is not Severity.INFO and each.code != _DRILL_FAILED]
     for service in (Archive.name, Offsite.name):
         yield from (_of(each) for each in problems if each.node == service and each.code not in _ONLY_LOCAL)
     yield from _of_database(evidence.report, now)
@@ -75,6 +77,7 @@ def _obstacles(evidence: Evidence, now: datetime) -> Iterator[Obstacle]:
         yield "the recovery file lacks the store's present address or secrets", Hint("haop up", "up")
     if evidence.has_files:
         yield from obstacles_of_files(evidence.findings, evidence.files_at)
+    yield from (_of(each) for each in evidence.findings if each.code == _DRILL_FAILED)
     if isinstance(drill := evidence.drill, OffsiteDrill) and drill.problems and drill.store == evidence.store:
         yield f"the last drill has failed: {drill.problems[0]}", _DRILL
 
