@@ -107,7 +107,7 @@ def test_an_idle_cluster_mends_its_journal_and_keeps_its_lineage(first, store, e
 
 
 @pytest.mark.parametrize("gone", [f"backups/{FIRST}/base.tar.gz", f"backups/{FIRST}", f"wal/{segment(2)}"])
-def test_what_the_repository_lacks_too_is_reported_as_lost_and_replaced(first, store, gone):
+def test_objects_missing_in_both_places_are_reported_and_replaced(first, store, gone):
     delete(first, store, f"/{gone}{{,.gz,/*}}")
     subprocess.run(("rm", "-r", first.home / gone), check=True)
 

@@ -200,7 +200,7 @@ def test_lost_objects_are_reported_and_the_files_stored_again(files, store, part
     assert len(restore.list_snapshots(files.repository, None, NO_PROGRESS).snapshots) == left + 1
 
 
-def test_what_is_left_of_an_earlier_repository_is_restored(files, store):
+def test_intact_snapshots_of_an_earlier_repository_are_restored(files, store):
     files.mount = replace(files.mount, is_data=True)  # only those get the uploads of the following snapshot
     first, whole = files.take().snapshot, {*store.contents(f"{BUCKET}/shop")}
     write(files.folder / "second", "text")

@@ -54,7 +54,7 @@ def test_rows_return_across_a_migration_as_those_of_a_twin(shop):
     assert shop.sql("SELECT DISTINCT remark FROM public.items") == [("x",)]
 
 
-def test_what_cannot_return_as_it_was_is_named(shop):
+def test_data_that_cannot_be_restored_exactly_are_named(shop):
     shop.write("""
         CREATE TABLE people (id int PRIMARY KEY, name text, nick text, photo oid, cents int);
         INSERT INTO people VALUES (1, 'Ana', 'a', lo_from_bytea(70001, 'x'), 1), (2, 'Li', 'too long', NULL, 2)""")

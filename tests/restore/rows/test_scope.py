@@ -81,7 +81,7 @@ def test_large_update_before_a_change_of_another_table_needs_consent(mistake):
     assert scope("!updated b", f"!{mistake} a", tables="b", pause=1).other_commits == 1
 
 
-def test_what_an_undo_leaves_of_its_commit_is_named():
+def test_changes_that_an_undo_does_not_revert_are_named():
     assert scope("!deleted a, deleted b", tables="a").remarks == [
         "the commits also changed public.b; those changes stay"
     ]
