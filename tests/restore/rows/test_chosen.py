@@ -167,6 +167,15 @@ def test_overwritten_later_work_is_no_success(shop):
 
 
 @newest
+def test_taking_back_only_the_later_of_two_updates_is_no_success(shop):
+    shop.write(RENTALS)
+    take_backup(shop.cluster)
+    mistake = shop.commit("UPDATE address SET street = 'wrong' WHERE id = 4")
+    time.sleep(PAUSE)
+    shop.write("UPDATE address SET phone = 'later' WHERE id = 4")
+    assert f"unknown: commit {mistake} of " in restore(shop, "address", "id = 4", code=3)
+
+
 def test_a_row_that_was_deleted_just_after_its_parent_had_let_it_go_stays_away(shop):
     shop.write(FEEDS)
     target = now(shop)

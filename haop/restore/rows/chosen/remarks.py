@@ -191,7 +191,10 @@ def of_search(context: Context, mistake: Mistake, own: Collection[Write]) -> Ite
     if own and (recent := [each for each in writes if each.lsn not in repairs and min(own).time - each.time < reach]):
         last_write = max(recent)
         commit, time = state.journal.commit(last_write.lsn), local_time(last_write.time)
-        yield Remark(Verdict.NOTE, f"commit {commit} of {time} has also changed the rows, and that change stays", hint)
+        # Of two updates, haop cannot tell which was the mistake, unless the operator has named its columns.
+        is_ambiguous = mistake.last.kind is Kind.UPDATED and not state.question.columns
+        message = f"commit {commit} of {time} has also changed the rows, and that change stays"
+        yield Remark(Verdict.UNKNOWN if is_ambiguous else Verdict.NOTE, message, hint)
 
 
 def of_meantime(context: Context, selection: Selection, commits: Collection[int]) -> Iterator[Remark]:
