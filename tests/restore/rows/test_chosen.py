@@ -368,6 +368,7 @@ def test_a_dropped_column_returns_and_keeps_the_values_written_since(shop):
     shop.write("UPDATE orders SET note = 'typed since' WHERE id = 2")
     restore(shop, "orders", None, "--column", "note")
     time.sleep(6)  # the list makes one entry of the commits within a few seconds
+    shop.haop("backup", "changes")  # records the changed columns, which the service does only every ten seconds
     drop = shop.commit("ALTER TABLE orders DROP price")
     shop.write("INSERT INTO orders VALUES (4, 'four')")
     listed = shop.haop("backup", "changes", "--table", "orders")
